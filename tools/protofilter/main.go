@@ -1,5 +1,5 @@
 // Protofilter runs a protoc plugin for only some of the schemas. A template of buf cannot choose files for a single plugin.
-// It also shortens the methods UnmarshalVT and UnmarshalVTUnsafe that Mobula does not call.
+// It also shortens the methods UnmarshalVT and UnmarshalVTUnsafe, because the linker keeps them in every user's program.
 //
 // Usage:
 //
@@ -59,6 +59,10 @@ func run(args []string) error {
 		if strings.HasSuffix(file.GetName(), "controlplane_vtproto.pb.go") {
 			file.Content = new(shortenRPCs(file.GetContent()))
 		}
+		file.Content = new(shortenErrors(file.GetContent()))
+		if strings.HasSuffix(file.GetName(), "value_vtproto.pb.go") {
+			file.Content = new(file.GetContent() + wireTypeError)
+		}
 	}
 	if encoded, err = proto.Marshal(&response); err != nil {
 		return fmt.Errorf("encode the response: %w", err)
@@ -95,4 +99,19 @@ var rpcMethod = regexp.MustCompile(`(?ms)^(func \(m \*(?:\w+Request|\w+Response|
 func shortenRPCs(source string) string {
 	source = rpcMethod.ReplaceAllString(source, "${1}\treturn proto.UnmarshalOptions{Merge: true}.Unmarshal(dAtA, m)\n}")
 	return strings.Replace(source, "\tprotoimpl \"", "\tproto \"google.golang.org/protobuf/proto\"\n\tprotoimpl \"", 1)
+}
+
+var wireTypeCall = regexp.MustCompile(`fmt\.Errorf\("proto: wrong wireType = %d for field (\w+)", wireType\)`)
+
+// wireTypeError is added to one file of the generated package.
+const wireTypeError = `
+//go:noinline
+func wireTypeError(wireType int, field string) error {
+	return fmt.Errorf("proto: wrong wireType = %d for field %s", wireType, field)
+}
+`
+
+// shortenErrors makes all fields share the code that reports a wrong wire type. The text of the error stays the same.
+func shortenErrors(source string) string {
+	return wireTypeCall.ReplaceAllString(source, `wireTypeError(wireType, "$1")`)
 }

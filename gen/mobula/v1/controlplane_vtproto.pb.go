@@ -9861,7 +9861,7 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Table", wireType)
+				return wireTypeError(wireType, "Table")
 			}
 			m.Table = 0
 			for shift := uint(0); ; shift += 7 {
@@ -9880,7 +9880,7 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wireTypeError(wireType, "Id")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -9914,7 +9914,7 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -9946,7 +9946,7 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10029,7 +10029,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10070,7 +10070,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Job", wireType)
+				return wireTypeError(wireType, "Job")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10111,7 +10111,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Actor", wireType)
+				return wireTypeError(wireType, "Actor")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10152,7 +10152,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10193,7 +10193,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Function", wireType)
+				return wireTypeError(wireType, "Function")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10234,7 +10234,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Key", wireType)
+				return wireTypeError(wireType, "Key")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10275,7 +10275,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Lineage", wireType)
+				return wireTypeError(wireType, "Lineage")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10316,7 +10316,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Group", wireType)
+				return wireTypeError(wireType, "Group")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10408,7 +10408,7 @@ func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeId", wireType)
+				return wireTypeError(wireType, "NodeId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -10442,7 +10442,7 @@ func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Epoch", wireType)
+				return wireTypeError(wireType, "Epoch")
 			}
 			m.Epoch = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10512,7 +10512,7 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Kind", wireType)
+				return wireTypeError(wireType, "Kind")
 			}
 			m.Kind = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10531,7 +10531,7 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Message", wireType)
+				return wireTypeError(wireType, "Message")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10563,7 +10563,7 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10599,7 +10599,7 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ExitStatusUnknown", wireType)
+				return wireTypeError(wireType, "ExitStatusUnknown")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -10670,7 +10670,7 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10702,7 +10702,7 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Units", wireType)
+				return wireTypeError(wireType, "Units")
 			}
 			m.Units = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10793,11 +10793,11 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 					m.Fractions = append(m.Fractions, v)
 				}
 			} else {
-				return fmt.Errorf("proto: wrong wireType = %d for field Fractions", wireType)
+				return wireTypeError(wireType, "Fractions")
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Tasks", wireType)
+				return wireTypeError(wireType, "Tasks")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10882,7 +10882,7 @@ func (m *TaskUsage) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -10916,7 +10916,7 @@ func (m *TaskUsage) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Priority", wireType)
+				return wireTypeError(wireType, "Priority")
 			}
 			var v int32
 			for shift := uint(0); ; shift += 7 {
@@ -10937,7 +10937,7 @@ func (m *TaskUsage) UnmarshalVT(dAtA []byte) error {
 			m.Priority = v
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Units", wireType)
+				return wireTypeError(wireType, "Units")
 			}
 			m.Units = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11007,7 +11007,7 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -11039,7 +11039,7 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -11122,7 +11122,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Ref", wireType)
+				return wireTypeError(wireType, "Ref")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -11158,7 +11158,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Status", wireType)
+				return wireTypeError(wireType, "Status")
 			}
 			m.Status = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11177,7 +11177,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Address", wireType)
+				return wireTypeError(wireType, "Address")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -11209,7 +11209,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Hostname", wireType)
+				return wireTypeError(wireType, "Hostname")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -11241,7 +11241,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Build", wireType)
+				return wireTypeError(wireType, "Build")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -11273,7 +11273,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Pid", wireType)
+				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11292,7 +11292,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Resources", wireType)
+				return wireTypeError(wireType, "Resources")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -11326,7 +11326,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Labels", wireType)
+				return wireTypeError(wireType, "Labels")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -11360,7 +11360,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RegisteredUnixNs", wireType)
+				return wireTypeError(wireType, "RegisteredUnixNs")
 			}
 			m.RegisteredUnixNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11379,7 +11379,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field EndedUnixNs", wireType)
+				return wireTypeError(wireType, "EndedUnixNs")
 			}
 			m.EndedUnixNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11398,7 +11398,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field EndedRevision", wireType)
+				return wireTypeError(wireType, "EndedRevision")
 			}
 			m.EndedRevision = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11417,7 +11417,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Cause", wireType)
+				return wireTypeError(wireType, "Cause")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -11453,7 +11453,7 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field DrainReason", wireType)
+				return wireTypeError(wireType, "DrainReason")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -11536,7 +11536,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -11570,7 +11570,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Status", wireType)
+				return wireTypeError(wireType, "Status")
 			}
 			m.Status = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11589,7 +11589,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -11621,7 +11621,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Program", wireType)
+				return wireTypeError(wireType, "Program")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -11653,7 +11653,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Language", wireType)
+				return wireTypeError(wireType, "Language")
 			}
 			m.Language = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11672,7 +11672,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Pid", wireType)
+				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11691,7 +11691,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -11727,7 +11727,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field StartedUnixNs", wireType)
+				return wireTypeError(wireType, "StartedUnixNs")
 			}
 			m.StartedUnixNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11746,7 +11746,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field EndedUnixNs", wireType)
+				return wireTypeError(wireType, "EndedUnixNs")
 			}
 			m.EndedUnixNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11765,7 +11765,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field EndedRevision", wireType)
+				return wireTypeError(wireType, "EndedRevision")
 			}
 			m.EndedRevision = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11784,7 +11784,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Cause", wireType)
+				return wireTypeError(wireType, "Cause")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -11820,7 +11820,7 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Open", wireType)
+				return wireTypeError(wireType, "Open")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11891,7 +11891,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -11925,7 +11925,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -11959,7 +11959,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Status", wireType)
+				return wireTypeError(wireType, "Status")
 			}
 			m.Status = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11978,7 +11978,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Class", wireType)
+				return wireTypeError(wireType, "Class")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12010,7 +12010,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12042,7 +12042,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12074,7 +12074,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Detached", wireType)
+				return wireTypeError(wireType, "Detached")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -12094,7 +12094,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			m.Detached = bool(v != 0)
 		case 8:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MaxRestarts", wireType)
+				return wireTypeError(wireType, "MaxRestarts")
 			}
 			m.MaxRestarts = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12113,7 +12113,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Restarts", wireType)
+				return wireTypeError(wireType, "Restarts")
 			}
 			m.Restarts = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12132,7 +12132,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12151,7 +12151,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12187,7 +12187,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WorkerId", wireType)
+				return wireTypeError(wireType, "WorkerId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12221,7 +12221,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Pid", wireType)
+				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12240,7 +12240,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 14:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Spec", wireType)
+				return wireTypeError(wireType, "Spec")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12274,7 +12274,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 15:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CreatedUnixNs", wireType)
+				return wireTypeError(wireType, "CreatedUnixNs")
 			}
 			m.CreatedUnixNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12293,7 +12293,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 16:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field EndedUnixNs", wireType)
+				return wireTypeError(wireType, "EndedUnixNs")
 			}
 			m.EndedUnixNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12312,7 +12312,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 17:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field EndedRevision", wireType)
+				return wireTypeError(wireType, "EndedRevision")
 			}
 			m.EndedRevision = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12331,7 +12331,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 18:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Cause", wireType)
+				return wireTypeError(wireType, "Cause")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12367,7 +12367,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 19:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Home", wireType)
+				return wireTypeError(wireType, "Home")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12403,7 +12403,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 20:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Spared", wireType)
+				return wireTypeError(wireType, "Spared")
 			}
 			m.Spared = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12422,7 +12422,7 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 21:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field OutlivesDriver", wireType)
+				return wireTypeError(wireType, "OutlivesDriver")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -12493,7 +12493,7 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12525,7 +12525,7 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12557,7 +12557,7 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12591,7 +12591,7 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Actor", wireType)
+				return wireTypeError(wireType, "Actor")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12678,7 +12678,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12712,7 +12712,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12744,7 +12744,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Fingerprint", wireType)
+				return wireTypeError(wireType, "Fingerprint")
 			}
 			m.Fingerprint = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12763,7 +12763,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Language", wireType)
+				return wireTypeError(wireType, "Language")
 			}
 			m.Language = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12782,7 +12782,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Signature", wireType)
+				return wireTypeError(wireType, "Signature")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12814,7 +12814,7 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Schema", wireType)
+				return wireTypeError(wireType, "Schema")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12899,7 +12899,7 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12931,7 +12931,7 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Key", wireType)
+				return wireTypeError(wireType, "Key")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12963,7 +12963,7 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12997,7 +12997,7 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Version", wireType)
+				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
 			for shift := uint(0); ; shift += 7 {
@@ -13067,7 +13067,7 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13101,7 +13101,7 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Submit", wireType)
+				return wireTypeError(wireType, "Submit")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13135,7 +13135,7 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Template", wireType)
+				return wireTypeError(wireType, "Template")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13169,7 +13169,7 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Needs", wireType)
+				return wireTypeError(wireType, "Needs")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13203,7 +13203,7 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13237,7 +13237,7 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Owners", wireType)
+				return wireTypeError(wireType, "Owners")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -13322,7 +13322,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Hello", wireType)
+				return wireTypeError(wireType, "Hello")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13356,7 +13356,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Template", wireType)
+				return wireTypeError(wireType, "Template")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13390,7 +13390,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Submit", wireType)
+				return wireTypeError(wireType, "Submit")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13424,7 +13424,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Puts", wireType)
+				return wireTypeError(wireType, "Puts")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13456,7 +13456,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Borrowed", wireType)
+				return wireTypeError(wireType, "Borrowed")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13490,7 +13490,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Version", wireType)
+				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
 			for shift := uint(0); ; shift += 7 {
@@ -13509,7 +13509,7 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Code", wireType)
+				return wireTypeError(wireType, "Code")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -13596,7 +13596,7 @@ func (m *StoredCode) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Digest", wireType)
+				return wireTypeError(wireType, "Digest")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13630,7 +13630,7 @@ func (m *StoredCode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Size", wireType)
+				return wireTypeError(wireType, "Size")
 			}
 			m.Size = 0
 			for shift := uint(0); ; shift += 7 {
@@ -13649,7 +13649,7 @@ func (m *StoredCode) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13683,7 +13683,7 @@ func (m *StoredCode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Aliases", wireType)
+				return wireTypeError(wireType, "Aliases")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13768,7 +13768,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field GroupId", wireType)
+				return wireTypeError(wireType, "GroupId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13802,7 +13802,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13836,7 +13836,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -13868,7 +13868,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -13900,7 +13900,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Detached", wireType)
+				return wireTypeError(wireType, "Detached")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -13920,7 +13920,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			m.Detached = bool(v != 0)
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field OutlivesDriver", wireType)
+				return wireTypeError(wireType, "OutlivesDriver")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -13940,7 +13940,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			m.OutlivesDriver = bool(v != 0)
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Request", wireType)
+				return wireTypeError(wireType, "Request")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13974,7 +13974,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Priority", wireType)
+				return wireTypeError(wireType, "Priority")
 			}
 			var v int32
 			for shift := uint(0); ; shift += 7 {
@@ -13995,7 +13995,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			m.Priority = v
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Creator", wireType)
+				return wireTypeError(wireType, "Creator")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -14031,7 +14031,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CreatedByActor", wireType)
+				return wireTypeError(wireType, "CreatedByActor")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -14051,7 +14051,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			m.CreatedByActor = bool(v != 0)
 		case 11:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Manager", wireType)
+				return wireTypeError(wireType, "Manager")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -14087,7 +14087,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Update", wireType)
+				return wireTypeError(wireType, "Update")
 			}
 			m.Update = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14106,7 +14106,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 13:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Hosts", wireType)
+				return wireTypeError(wireType, "Hosts")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -14140,7 +14140,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 14:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14172,7 +14172,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 15:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Orphaned", wireType)
+				return wireTypeError(wireType, "Orphaned")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -14192,7 +14192,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			m.Orphaned = bool(v != 0)
 		case 16:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Removed", wireType)
+				return wireTypeError(wireType, "Removed")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -14212,7 +14212,7 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 			m.Removed = bool(v != 0)
 		case 17:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Revision", wireType)
+				return wireTypeError(wireType, "Revision")
 			}
 			m.Revision = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14282,7 +14282,7 @@ func (m *GroupHost) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -14390,11 +14390,11 @@ func (m *GroupHost) UnmarshalVT(dAtA []byte) error {
 					m.Bundles = append(m.Bundles, v)
 				}
 			} else {
-				return fmt.Errorf("proto: wrong wireType = %d for field Bundles", wireType)
+				return wireTypeError(wireType, "Bundles")
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Since", wireType)
+				return wireTypeError(wireType, "Since")
 			}
 			m.Since = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14413,7 +14413,7 @@ func (m *GroupHost) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Ready", wireType)
+				return wireTypeError(wireType, "Ready")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -14433,7 +14433,7 @@ func (m *GroupHost) UnmarshalVT(dAtA []byte) error {
 			m.Ready = bool(v != 0)
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WaitNs", wireType)
+				return wireTypeError(wireType, "WaitNs")
 			}
 			m.WaitNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14503,7 +14503,7 @@ func (m *GroupAnswer) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field GroupId", wireType)
+				return wireTypeError(wireType, "GroupId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -14537,7 +14537,7 @@ func (m *GroupAnswer) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -14573,7 +14573,7 @@ func (m *GroupAnswer) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Since", wireType)
+				return wireTypeError(wireType, "Since")
 			}
 			m.Since = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14592,7 +14592,7 @@ func (m *GroupAnswer) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Refusal", wireType)
+				return wireTypeError(wireType, "Refusal")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14675,7 +14675,7 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Request", wireType)
+				return wireTypeError(wireType, "Request")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -14711,7 +14711,7 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14743,7 +14743,7 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Owner", wireType)
+				return wireTypeError(wireType, "Owner")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -14779,7 +14779,7 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field BundleNodes", wireType)
+				return wireTypeError(wireType, "BundleNodes")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -14811,7 +14811,7 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RequestWithSelectors", wireType)
+				return wireTypeError(wireType, "RequestWithSelectors")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -14898,7 +14898,7 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TaskId", wireType)
+				return wireTypeError(wireType, "TaskId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -14932,7 +14932,7 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -14966,7 +14966,7 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Spec", wireType)
+				return wireTypeError(wireType, "Spec")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -15051,7 +15051,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Sequence", wireType)
+				return wireTypeError(wireType, "Sequence")
 			}
 			m.Sequence = 0
 			for shift := uint(0); ; shift += 7 {
@@ -15070,7 +15070,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RegisterNode", wireType)
+				return wireTypeError(wireType, "RegisterNode")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15111,7 +15111,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field DrainNode", wireType)
+				return wireTypeError(wireType, "DrainNode")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15152,7 +15152,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MarkNodeDead", wireType)
+				return wireTypeError(wireType, "MarkNodeDead")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15193,7 +15193,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field StartJob", wireType)
+				return wireTypeError(wireType, "StartJob")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15234,7 +15234,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field FinishJob", wireType)
+				return wireTypeError(wireType, "FinishJob")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15275,7 +15275,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CreateActor", wireType)
+				return wireTypeError(wireType, "CreateActor")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15316,7 +15316,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MarkActorAlive", wireType)
+				return wireTypeError(wireType, "MarkActorAlive")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15357,7 +15357,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MarkActorDead", wireType)
+				return wireTypeError(wireType, "MarkActorDead")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15398,7 +15398,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field EndActor", wireType)
+				return wireTypeError(wireType, "EndActor")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15439,7 +15439,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 11:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PutFunctions", wireType)
+				return wireTypeError(wireType, "PutFunctions")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15480,7 +15480,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PutKey", wireType)
+				return wireTypeError(wireType, "PutKey")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15521,7 +15521,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field DeleteKey", wireType)
+				return wireTypeError(wireType, "DeleteKey")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15562,7 +15562,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 14:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PutLineage", wireType)
+				return wireTypeError(wireType, "PutLineage")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15603,7 +15603,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 15:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field DeleteLineage", wireType)
+				return wireTypeError(wireType, "DeleteLineage")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15644,7 +15644,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 16:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AckEffects", wireType)
+				return wireTypeError(wireType, "AckEffects")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15685,7 +15685,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 17:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SetLimits", wireType)
+				return wireTypeError(wireType, "SetLimits")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15726,7 +15726,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 18:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SetLayout", wireType)
+				return wireTypeError(wireType, "SetLayout")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15767,7 +15767,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 19:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Split", wireType)
+				return wireTypeError(wireType, "Split")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15808,7 +15808,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 20:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Adopt", wireType)
+				return wireTypeError(wireType, "Adopt")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15849,7 +15849,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 21:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Mirror", wireType)
+				return wireTypeError(wireType, "Mirror")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15890,7 +15890,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 22:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field InheritActor", wireType)
+				return wireTypeError(wireType, "InheritActor")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15931,7 +15931,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 23:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CreateGroup", wireType)
+				return wireTypeError(wireType, "CreateGroup")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15972,7 +15972,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 24:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field UpdateGroup", wireType)
+				return wireTypeError(wireType, "UpdateGroup")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16013,7 +16013,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 25:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AnswerGroup", wireType)
+				return wireTypeError(wireType, "AnswerGroup")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16054,7 +16054,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 26:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field KeepGroup", wireType)
+				return wireTypeError(wireType, "KeepGroup")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -16087,7 +16087,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 27:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RemoveGroup", wireType)
+				return wireTypeError(wireType, "RemoveGroup")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -16120,7 +16120,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 30:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ClaimActor", wireType)
+				return wireTypeError(wireType, "ClaimActor")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16212,7 +16212,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Ref", wireType)
+				return wireTypeError(wireType, "Ref")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16248,7 +16248,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Address", wireType)
+				return wireTypeError(wireType, "Address")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -16280,7 +16280,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Hostname", wireType)
+				return wireTypeError(wireType, "Hostname")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -16312,7 +16312,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Build", wireType)
+				return wireTypeError(wireType, "Build")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -16344,7 +16344,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Pid", wireType)
+				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
 			for shift := uint(0); ; shift += 7 {
@@ -16363,7 +16363,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Resources", wireType)
+				return wireTypeError(wireType, "Resources")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16397,7 +16397,7 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Labels", wireType)
+				return wireTypeError(wireType, "Labels")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16482,7 +16482,7 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Ref", wireType)
+				return wireTypeError(wireType, "Ref")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16518,7 +16518,7 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -16601,7 +16601,7 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Ref", wireType)
+				return wireTypeError(wireType, "Ref")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16637,7 +16637,7 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Cause", wireType)
+				return wireTypeError(wireType, "Cause")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16724,7 +16724,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -16758,7 +16758,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -16790,7 +16790,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Program", wireType)
+				return wireTypeError(wireType, "Program")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -16822,7 +16822,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Language", wireType)
+				return wireTypeError(wireType, "Language")
 			}
 			m.Language = 0
 			for shift := uint(0); ; shift += 7 {
@@ -16841,7 +16841,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Pid", wireType)
+				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
 			for shift := uint(0); ; shift += 7 {
@@ -16860,7 +16860,7 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16947,7 +16947,7 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -16981,7 +16981,7 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Status", wireType)
+				return wireTypeError(wireType, "Status")
 			}
 			m.Status = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17000,7 +17000,7 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Cause", wireType)
+				return wireTypeError(wireType, "Cause")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -17087,7 +17087,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -17121,7 +17121,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -17155,7 +17155,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Class", wireType)
+				return wireTypeError(wireType, "Class")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -17187,7 +17187,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -17219,7 +17219,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -17251,7 +17251,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Detached", wireType)
+				return wireTypeError(wireType, "Detached")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -17271,7 +17271,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			m.Detached = bool(v != 0)
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MaxRestarts", wireType)
+				return wireTypeError(wireType, "MaxRestarts")
 			}
 			m.MaxRestarts = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17290,7 +17290,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -17326,7 +17326,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Spec", wireType)
+				return wireTypeError(wireType, "Spec")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -17360,7 +17360,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field GetIfExists", wireType)
+				return wireTypeError(wireType, "GetIfExists")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -17380,7 +17380,7 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 			m.GetIfExists = bool(v != 0)
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field OutlivesDriver", wireType)
+				return wireTypeError(wireType, "OutlivesDriver")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -17451,7 +17451,7 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -17485,7 +17485,7 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17504,7 +17504,7 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -17540,7 +17540,7 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WorkerId", wireType)
+				return wireTypeError(wireType, "WorkerId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -17574,7 +17574,7 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Pid", wireType)
+				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17644,7 +17644,7 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -17678,7 +17678,7 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17697,7 +17697,7 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Cause", wireType)
+				return wireTypeError(wireType, "Cause")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -17733,7 +17733,7 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NoRestart", wireType)
+				return wireTypeError(wireType, "NoRestart")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -17804,7 +17804,7 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -17838,7 +17838,7 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NoRestart", wireType)
+				return wireTypeError(wireType, "NoRestart")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -17858,7 +17858,7 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 			m.NoRestart = bool(v != 0)
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -17941,7 +17941,7 @@ func (m *PutFunctions) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Functions", wireType)
+				return wireTypeError(wireType, "Functions")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -18026,7 +18026,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -18058,7 +18058,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Key", wireType)
+				return wireTypeError(wireType, "Key")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -18090,7 +18090,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -18124,7 +18124,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Condition", wireType)
+				return wireTypeError(wireType, "Condition")
 			}
 			m.Condition = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18143,7 +18143,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Version", wireType)
+				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18162,7 +18162,7 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field UseReserve", wireType)
+				return wireTypeError(wireType, "UseReserve")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -18233,7 +18233,7 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -18265,7 +18265,7 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Key", wireType)
+				return wireTypeError(wireType, "Key")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -18297,7 +18297,7 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Version", wireType)
+				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18367,7 +18367,7 @@ func (m *ClaimActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -18401,7 +18401,7 @@ func (m *ClaimActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Kind", wireType)
+				return wireTypeError(wireType, "Kind")
 			}
 			m.Kind = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18420,7 +18420,7 @@ func (m *ClaimActor) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -18456,7 +18456,7 @@ func (m *ClaimActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18475,7 +18475,7 @@ func (m *ClaimActor) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PreviousOwner", wireType)
+				return wireTypeError(wireType, "PreviousOwner")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -18562,7 +18562,7 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -18596,7 +18596,7 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field From", wireType)
+				return wireTypeError(wireType, "From")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -18630,7 +18630,7 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -18666,7 +18666,7 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -18700,7 +18700,7 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SpareShutdown", wireType)
+				return wireTypeError(wireType, "SpareShutdown")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -18771,7 +18771,7 @@ func (m *PutLineage) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Records", wireType)
+				return wireTypeError(wireType, "Records")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -18856,7 +18856,7 @@ func (m *DeleteLineage) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TaskIds", wireType)
+				return wireTypeError(wireType, "TaskIds")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -18941,7 +18941,7 @@ func (m *AckEffects) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -18977,7 +18977,7 @@ func (m *AckEffects) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Through", wireType)
+				return wireTypeError(wireType, "Through")
 			}
 			m.Through = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19047,7 +19047,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field DeadNodes", wireType)
+				return wireTypeError(wireType, "DeadNodes")
 			}
 			m.DeadNodes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19066,7 +19066,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field EndedJobs", wireType)
+				return wireTypeError(wireType, "EndedJobs")
 			}
 			m.EndedJobs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19085,7 +19085,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field DeadActors", wireType)
+				return wireTypeError(wireType, "DeadActors")
 			}
 			m.DeadActors = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19104,7 +19104,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Clients", wireType)
+				return wireTypeError(wireType, "Clients")
 			}
 			m.Clients = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19123,7 +19123,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ResultsPerClient", wireType)
+				return wireTypeError(wireType, "ResultsPerClient")
 			}
 			m.ResultsPerClient = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19142,7 +19142,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field KeyBytes", wireType)
+				return wireTypeError(wireType, "KeyBytes")
 			}
 			m.KeyBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19161,7 +19161,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field LineageBytes", wireType)
+				return wireTypeError(wireType, "LineageBytes")
 			}
 			m.LineageBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19180,7 +19180,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Effects", wireType)
+				return wireTypeError(wireType, "Effects")
 			}
 			m.Effects = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19199,7 +19199,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field LiveActors", wireType)
+				return wireTypeError(wireType, "LiveActors")
 			}
 			m.LiveActors = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19218,7 +19218,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field FunctionsPerJob", wireType)
+				return wireTypeError(wireType, "FunctionsPerJob")
 			}
 			m.FunctionsPerJob = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19237,7 +19237,7 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Results", wireType)
+				return wireTypeError(wireType, "Results")
 			}
 			m.Results = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19307,7 +19307,7 @@ func (m *SetLimits) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Limits", wireType)
+				return wireTypeError(wireType, "Limits")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -19394,7 +19394,7 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wireTypeError(wireType, "Id")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -19426,7 +19426,7 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -19458,7 +19458,7 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Address", wireType)
+				return wireTypeError(wireType, "Address")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -19490,7 +19490,7 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Status", wireType)
+				return wireTypeError(wireType, "Status")
 			}
 			m.Status = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19560,7 +19560,7 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Version", wireType)
+				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19579,7 +19579,7 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Servers", wireType)
+				return wireTypeError(wireType, "Servers")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -19613,7 +19613,7 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Removed", wireType)
+				return wireTypeError(wireType, "Removed")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -19645,7 +19645,7 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Shards", wireType)
+				return wireTypeError(wireType, "Shards")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -19730,7 +19730,7 @@ func (m *ShardRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Founders", wireType)
+				return wireTypeError(wireType, "Founders")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -19762,7 +19762,7 @@ func (m *ShardRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Serving", wireType)
+				return wireTypeError(wireType, "Serving")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -19833,7 +19833,7 @@ func (m *SetLayout) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Layout", wireType)
+				return wireTypeError(wireType, "Layout")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -19920,7 +19920,7 @@ func (m *Split) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Child", wireType)
+				return wireTypeError(wireType, "Child")
 			}
 			m.Child = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19939,7 +19939,7 @@ func (m *Split) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Adopted", wireType)
+				return wireTypeError(wireType, "Adopted")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -20010,7 +20010,7 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Attempt", wireType)
+				return wireTypeError(wireType, "Attempt")
 			}
 			m.Attempt = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20029,7 +20029,7 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Part", wireType)
+				return wireTypeError(wireType, "Part")
 			}
 			m.Part = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20048,7 +20048,7 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Records", wireType)
+				return wireTypeError(wireType, "Records")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -20133,7 +20133,7 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Revision", wireType)
+				return wireTypeError(wireType, "Revision")
 			}
 			m.Revision = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20152,7 +20152,7 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Records", wireType)
+				return wireTypeError(wireType, "Records")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -20186,7 +20186,7 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Partial", wireType)
+				return wireTypeError(wireType, "Partial")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -20206,7 +20206,7 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 			m.Partial = bool(v != 0)
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Limits", wireType)
+				return wireTypeError(wireType, "Limits")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -20293,7 +20293,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Code", wireType)
+				return wireTypeError(wireType, "Code")
 			}
 			m.Code = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20312,7 +20312,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Message", wireType)
+				return wireTypeError(wireType, "Message")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -20344,7 +20344,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Revision", wireType)
+				return wireTypeError(wireType, "Revision")
 			}
 			m.Revision = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20363,7 +20363,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Epoch", wireType)
+				return wireTypeError(wireType, "Epoch")
 			}
 			m.Epoch = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20382,7 +20382,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -20416,7 +20416,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Existed", wireType)
+				return wireTypeError(wireType, "Existed")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -20436,7 +20436,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			m.Existed = bool(v != 0)
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Version", wireType)
+				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20455,7 +20455,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20474,7 +20474,7 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Spared", wireType)
+				return wireTypeError(wireType, "Spared")
 			}
 			m.Spared = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20544,7 +20544,7 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ClientId", wireType)
+				return wireTypeError(wireType, "ClientId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -20578,7 +20578,7 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Acked", wireType)
+				return wireTypeError(wireType, "Acked")
 			}
 			m.Acked = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20597,7 +20597,7 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Commands", wireType)
+				return wireTypeError(wireType, "Commands")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -20631,7 +20631,7 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Sender", wireType)
+				return wireTypeError(wireType, "Sender")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -20718,7 +20718,7 @@ func (m *BatchResult) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Results", wireType)
+				return wireTypeError(wireType, "Results")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -20803,7 +20803,7 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Version", wireType)
+				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20822,7 +20822,7 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TimeUnixNs", wireType)
+				return wireTypeError(wireType, "TimeUnixNs")
 			}
 			m.TimeUnixNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20841,7 +20841,7 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Batches", wireType)
+				return wireTypeError(wireType, "Batches")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -20926,7 +20926,7 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wireTypeError(wireType, "Id")
 			}
 			m.Id = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20945,7 +20945,7 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -20981,7 +20981,7 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Drain", wireType)
+				return wireTypeError(wireType, "Drain")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -21022,7 +21022,7 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field EndActor", wireType)
+				return wireTypeError(wireType, "EndActor")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -21063,7 +21063,7 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field EndJob", wireType)
+				return wireTypeError(wireType, "EndJob")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -21104,7 +21104,7 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field GroupAnswer", wireType)
+				return wireTypeError(wireType, "GroupAnswer")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -21196,7 +21196,7 @@ func (m *DrainEffect) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -21279,7 +21279,7 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -21313,7 +21313,7 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21332,7 +21332,7 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -21415,7 +21415,7 @@ func (m *EndJobEffect) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -21500,7 +21500,7 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ClientId", wireType)
+				return wireTypeError(wireType, "ClientId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -21534,7 +21534,7 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Floor", wireType)
+				return wireTypeError(wireType, "Floor")
 			}
 			m.Floor = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21553,7 +21553,7 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field LastBatch", wireType)
+				return wireTypeError(wireType, "LastBatch")
 			}
 			m.LastBatch = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21572,7 +21572,7 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Results", wireType)
+				return wireTypeError(wireType, "Results")
 			}
 			m.Results = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21642,7 +21642,7 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ClientId", wireType)
+				return wireTypeError(wireType, "ClientId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -21676,7 +21676,7 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Sequence", wireType)
+				return wireTypeError(wireType, "Sequence")
 			}
 			m.Sequence = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21695,7 +21695,7 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Result", wireType)
+				return wireTypeError(wireType, "Result")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -21782,7 +21782,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Shard", wireType)
+				return wireTypeError(wireType, "Shard")
 			}
 			m.Shard = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21801,7 +21801,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Slots", wireType)
+				return wireTypeError(wireType, "Slots")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -21835,7 +21835,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Revision", wireType)
+				return wireTypeError(wireType, "Revision")
 			}
 			m.Revision = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21854,7 +21854,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field LastEffect", wireType)
+				return wireTypeError(wireType, "LastEffect")
 			}
 			m.LastEffect = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21873,7 +21873,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Batches", wireType)
+				return wireTypeError(wireType, "Batches")
 			}
 			m.Batches = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21892,7 +21892,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Limits", wireType)
+				return wireTypeError(wireType, "Limits")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -21928,7 +21928,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SweepingJobs", wireType)
+				return wireTypeError(wireType, "SweepingJobs")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -21962,7 +21962,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Layout", wireType)
+				return wireTypeError(wireType, "Layout")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -21998,7 +21998,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ClusterRevision", wireType)
+				return wireTypeError(wireType, "ClusterRevision")
 			}
 			m.ClusterRevision = 0
 			for shift := uint(0); ; shift += 7 {
@@ -22017,7 +22017,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			}
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AdoptAttempt", wireType)
+				return wireTypeError(wireType, "AdoptAttempt")
 			}
 			m.AdoptAttempt = 0
 			for shift := uint(0); ; shift += 7 {
@@ -22036,7 +22036,7 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AdoptParts", wireType)
+				return wireTypeError(wireType, "AdoptParts")
 			}
 			m.AdoptParts = 0
 			for shift := uint(0); ; shift += 7 {
@@ -22106,7 +22106,7 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Header", wireType)
+				return wireTypeError(wireType, "Header")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -22147,7 +22147,7 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Record", wireType)
+				return wireTypeError(wireType, "Record")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -22188,7 +22188,7 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Client", wireType)
+				return wireTypeError(wireType, "Client")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -22229,7 +22229,7 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Result", wireType)
+				return wireTypeError(wireType, "Result")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -22270,7 +22270,7 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Effect", wireType)
+				return wireTypeError(wireType, "Effect")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -22311,7 +22311,7 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Trailer", wireType)
+				return wireTypeError(wireType, "Trailer")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -22352,7 +22352,7 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Journal", wireType)
+				return wireTypeError(wireType, "Journal")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -22444,7 +22444,7 @@ func (m *SnapshotTrailer) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Frames", wireType)
+				return wireTypeError(wireType, "Frames")
 			}
 			m.Frames = 0
 			for shift := uint(0); ; shift += 7 {
@@ -22463,7 +22463,7 @@ func (m *SnapshotTrailer) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Hash", wireType)
+				return wireTypeError(wireType, "Hash")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -22572,7 +22572,7 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Type", wireType)
+				return wireTypeError(wireType, "Type")
 			}
 			m.Type = 0
 			for shift := uint(0); ; shift += 7 {
@@ -22591,7 +22591,7 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Key", wireType)
+				return wireTypeError(wireType, "Key")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -22627,7 +22627,7 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Record", wireType)
+				return wireTypeError(wireType, "Record")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -22663,7 +22663,7 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Revision", wireType)
+				return wireTypeError(wireType, "Revision")
 			}
 			m.Revision = 0
 			for shift := uint(0); ; shift += 7 {

@@ -7384,7 +7384,7 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -7416,7 +7416,7 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Fingerprint", wireType)
+				return wireTypeError(wireType, "Fingerprint")
 			}
 			m.Fingerprint = 0
 			for shift := uint(0); ; shift += 7 {
@@ -7435,7 +7435,7 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Signature", wireType)
+				return wireTypeError(wireType, "Signature")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -7518,7 +7518,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ProtocolVersion", wireType)
+				return wireTypeError(wireType, "ProtocolVersion")
 			}
 			m.ProtocolVersion = 0
 			for shift := uint(0); ; shift += 7 {
@@ -7537,7 +7537,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Build", wireType)
+				return wireTypeError(wireType, "Build")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -7569,7 +7569,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Role", wireType)
+				return wireTypeError(wireType, "Role")
 			}
 			m.Role = 0
 			for shift := uint(0); ; shift += 7 {
@@ -7588,7 +7588,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Secret", wireType)
+				return wireTypeError(wireType, "Secret")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -7622,7 +7622,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Pid", wireType)
+				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
 			for shift := uint(0); ; shift += 7 {
@@ -7641,7 +7641,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Language", wireType)
+				return wireTypeError(wireType, "Language")
 			}
 			m.Language = 0
 			for shift := uint(0); ; shift += 7 {
@@ -7660,7 +7660,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field LanguageVersion", wireType)
+				return wireTypeError(wireType, "LanguageVersion")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -7692,7 +7692,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Program", wireType)
+				return wireTypeError(wireType, "Program")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -7724,7 +7724,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -7756,7 +7756,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Functions", wireType)
+				return wireTypeError(wireType, "Functions")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -7790,7 +7790,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ResultCreditBytes", wireType)
+				return wireTypeError(wireType, "ResultCreditBytes")
 			}
 			m.ResultCreditBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -7809,7 +7809,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field HasExecutable", wireType)
+				return wireTypeError(wireType, "HasExecutable")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -7829,7 +7829,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.HasExecutable = bool(v != 0)
 		case 13:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WorkerArgs", wireType)
+				return wireTypeError(wireType, "WorkerArgs")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -7861,7 +7861,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 14:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WorkingDir", wireType)
+				return wireTypeError(wireType, "WorkingDir")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -7893,7 +7893,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 15:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WorkerEnv", wireType)
+				return wireTypeError(wireType, "WorkerEnv")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -8020,7 +8020,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 16:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WorkerId", wireType)
+				return wireTypeError(wireType, "WorkerId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -8054,7 +8054,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 17:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field OwnsNode", wireType)
+				return wireTypeError(wireType, "OwnsNode")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8074,7 +8074,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.OwnsNode = bool(v != 0)
 		case 18:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WantsLogs", wireType)
+				return wireTypeError(wireType, "WantsLogs")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8094,7 +8094,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.WantsLogs = bool(v != 0)
 		case 19:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ReadsFiles", wireType)
+				return wireTypeError(wireType, "ReadsFiles")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8114,7 +8114,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.ReadsFiles = bool(v != 0)
 		case 20:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Unpins", wireType)
+				return wireTypeError(wireType, "Unpins")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8134,7 +8134,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.Unpins = bool(v != 0)
 		case 21:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -8168,7 +8168,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 22:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Address", wireType)
+				return wireTypeError(wireType, "Address")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -8200,7 +8200,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 23:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SendsExecutable", wireType)
+				return wireTypeError(wireType, "SendsExecutable")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8220,7 +8220,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.SendsExecutable = bool(v != 0)
 		case 24:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ExecutableHash", wireType)
+				return wireTypeError(wireType, "ExecutableHash")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -8254,7 +8254,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 25:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field DriverNodeId", wireType)
+				return wireTypeError(wireType, "DriverNodeId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -8288,7 +8288,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 26:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field DriverNodeAddress", wireType)
+				return wireTypeError(wireType, "DriverNodeAddress")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -8320,7 +8320,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 27:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ReplacesHome", wireType)
+				return wireTypeError(wireType, "ReplacesHome")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8340,7 +8340,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.ReplacesHome = bool(v != 0)
 		case 28:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Locates", wireType)
+				return wireTypeError(wireType, "Locates")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8360,7 +8360,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.Locates = bool(v != 0)
 		case 29:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field LinkId", wireType)
+				return wireTypeError(wireType, "LinkId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -8394,7 +8394,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 30:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Epoch", wireType)
+				return wireTypeError(wireType, "Epoch")
 			}
 			m.Epoch = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8413,7 +8413,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 40:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ClosedLinkIds", wireType)
+				return wireTypeError(wireType, "ClosedLinkIds")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -8447,7 +8447,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 41:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field UsesPermits", wireType)
+				return wireTypeError(wireType, "UsesPermits")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8467,7 +8467,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.UsesPermits = bool(v != 0)
 		case 42:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Priority", wireType)
+				return wireTypeError(wireType, "Priority")
 			}
 			var v int32
 			for shift := uint(0); ; shift += 7 {
@@ -8488,7 +8488,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.Priority = v
 		case 50:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NoDescriptors", wireType)
+				return wireTypeError(wireType, "NoDescriptors")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8508,7 +8508,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.NoDescriptors = bool(v != 0)
 		case 60:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reconnects", wireType)
+				return wireTypeError(wireType, "Reconnects")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8528,7 +8528,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.Reconnects = bool(v != 0)
 		case 61:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MayMove", wireType)
+				return wireTypeError(wireType, "MayMove")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8548,7 +8548,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.MayMove = bool(v != 0)
 		case 62:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Previous", wireType)
+				return wireTypeError(wireType, "Previous")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -8582,7 +8582,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 70:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ReportsStarts", wireType)
+				return wireTypeError(wireType, "ReportsStarts")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8602,7 +8602,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.ReportsStarts = bool(v != 0)
 		case 71:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TimeOptions", wireType)
+				return wireTypeError(wireType, "TimeOptions")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8622,7 +8622,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.TimeOptions = bool(v != 0)
 		case 72:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ForCalls", wireType)
+				return wireTypeError(wireType, "ForCalls")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8642,7 +8642,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.ForCalls = bool(v != 0)
 		case 77:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Connection", wireType)
+				return wireTypeError(wireType, "Connection")
 			}
 			m.Connection = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8661,7 +8661,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 78:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field LacksExecutable", wireType)
+				return wireTypeError(wireType, "LacksExecutable")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8681,7 +8681,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			m.LacksExecutable = bool(v != 0)
 		case 79:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field DriverNodeEpoch", wireType)
+				return wireTypeError(wireType, "DriverNodeEpoch")
 			}
 			m.DriverNodeEpoch = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8700,7 +8700,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 80:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field DriverPid", wireType)
+				return wireTypeError(wireType, "DriverPid")
 			}
 			m.DriverPid = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8719,7 +8719,7 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			}
 		case 90:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CleansUp", wireType)
+				return wireTypeError(wireType, "CleansUp")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -8790,7 +8790,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field FrameBytes", wireType)
+				return wireTypeError(wireType, "FrameBytes")
 			}
 			m.FrameBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8809,7 +8809,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field InlineBytes", wireType)
+				return wireTypeError(wireType, "InlineBytes")
 			}
 			m.InlineBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8828,7 +8828,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NameBytes", wireType)
+				return wireTypeError(wireType, "NameBytes")
 			}
 			m.NameBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8847,7 +8847,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Args", wireType)
+				return wireTypeError(wireType, "Args")
 			}
 			m.Args = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8866,7 +8866,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Returns", wireType)
+				return wireTypeError(wireType, "Returns")
 			}
 			m.Returns = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8885,7 +8885,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RefsPerValue", wireType)
+				return wireTypeError(wireType, "RefsPerValue")
 			}
 			m.RefsPerValue = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8904,7 +8904,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobBytes", wireType)
+				return wireTypeError(wireType, "JobBytes")
 			}
 			m.JobBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8923,7 +8923,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobTasks", wireType)
+				return wireTypeError(wireType, "JobTasks")
 			}
 			m.JobTasks = 0
 			for shift := uint(0); ; shift += 7 {
@@ -8942,7 +8942,7 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field StoreBytes", wireType)
+				return wireTypeError(wireType, "StoreBytes")
 			}
 			m.StoreBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -9012,7 +9012,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeId", wireType)
+				return wireTypeError(wireType, "NodeId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -9046,7 +9046,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SessionId", wireType)
+				return wireTypeError(wireType, "SessionId")
 			}
 			m.SessionId = 0
 			for shift := uint(0); ; shift += 7 {
@@ -9065,7 +9065,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field JobId", wireType)
+				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -9099,7 +9099,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field IdRoot", wireType)
+				return wireTypeError(wireType, "IdRoot")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -9133,7 +9133,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Build", wireType)
+				return wireTypeError(wireType, "Build")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -9165,7 +9165,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Limits", wireType)
+				return wireTypeError(wireType, "Limits")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -9201,7 +9201,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CreditBytes", wireType)
+				return wireTypeError(wireType, "CreditBytes")
 			}
 			m.CreditBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -9220,7 +9220,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CreditCount", wireType)
+				return wireTypeError(wireType, "CreditCount")
 			}
 			m.CreditCount = 0
 			for shift := uint(0); ; shift += 7 {
@@ -9239,7 +9239,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -9271,7 +9271,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Address", wireType)
+				return wireTypeError(wireType, "Address")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -9303,7 +9303,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodePid", wireType)
+				return wireTypeError(wireType, "NodePid")
 			}
 			m.NodePid = 0
 			for shift := uint(0); ; shift += 7 {
@@ -9322,7 +9322,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ItemCreditBytes", wireType)
+				return wireTypeError(wireType, "ItemCreditBytes")
 			}
 			m.ItemCreditBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -9341,7 +9341,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 13:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NetworkAddress", wireType)
+				return wireTypeError(wireType, "NetworkAddress")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -9373,7 +9373,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 14:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ClusterId", wireType)
+				return wireTypeError(wireType, "ClusterId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -9407,7 +9407,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 15:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Locates", wireType)
+				return wireTypeError(wireType, "Locates")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -9427,7 +9427,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			m.Locates = bool(v != 0)
 		case 16:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Fences", wireType)
+				return wireTypeError(wireType, "Fences")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -9447,7 +9447,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			m.Fences = bool(v != 0)
 		case 17:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field BundleSelectors", wireType)
+				return wireTypeError(wireType, "BundleSelectors")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -9467,7 +9467,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			m.BundleSelectors = bool(v != 0)
 		case 18:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SubmitNames", wireType)
+				return wireTypeError(wireType, "SubmitNames")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -9487,7 +9487,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			m.SubmitNames = bool(v != 0)
 		case 19:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Priorities", wireType)
+				return wireTypeError(wireType, "Priorities")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -9507,7 +9507,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			m.Priorities = bool(v != 0)
 		case 20:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Epoch", wireType)
+				return wireTypeError(wireType, "Epoch")
 			}
 			m.Epoch = 0
 			for shift := uint(0); ; shift += 7 {
@@ -9526,7 +9526,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 50:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Portable", wireType)
+				return wireTypeError(wireType, "Portable")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -9546,7 +9546,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			m.Portable = bool(v != 0)
 		case 60:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Adopts", wireType)
+				return wireTypeError(wireType, "Adopts")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -9566,7 +9566,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			m.Adopts = bool(v != 0)
 		case 70:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TimeOptions", wireType)
+				return wireTypeError(wireType, "TimeOptions")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -9586,7 +9586,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			m.TimeOptions = bool(v != 0)
 		case 75:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Connection", wireType)
+				return wireTypeError(wireType, "Connection")
 			}
 			m.Connection = 0
 			for shift := uint(0); ; shift += 7 {
@@ -9605,7 +9605,7 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 			}
 		case 90:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RetryBackoff", wireType)
+				return wireTypeError(wireType, "RetryBackoff")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -9676,7 +9676,7 @@ func (m *Refused) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Error", wireType)
+				return wireTypeError(wireType, "Error")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -9763,7 +9763,7 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -9795,7 +9795,7 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Error", wireType)
+				return wireTypeError(wireType, "Error")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -9831,7 +9831,7 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ExitStatusUnknown", wireType)
+				return wireTypeError(wireType, "ExitStatusUnknown")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -9902,7 +9902,7 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wireTypeError(wireType, "Id")
 			}
 			m.Id = 0
 			for shift := uint(0); ; shift += 7 {
@@ -9921,7 +9921,7 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Location", wireType)
+				return wireTypeError(wireType, "Location")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10004,7 +10004,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Sequence", wireType)
+				return wireTypeError(wireType, "Sequence")
 			}
 			m.Sequence = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10023,7 +10023,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TaskId", wireType)
+				return wireTypeError(wireType, "TaskId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -10057,7 +10057,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Template", wireType)
+				return wireTypeError(wireType, "Template")
 			}
 			m.Template = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10076,7 +10076,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Args", wireType)
+				return wireTypeError(wireType, "Args")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -10110,7 +10110,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RefArgs", wireType)
+				return wireTypeError(wireType, "RefArgs")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10144,7 +10144,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -10178,7 +10178,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TimeoutNs", wireType)
+				return wireTypeError(wireType, "TimeoutNs")
 			}
 			m.TimeoutNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10197,7 +10197,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Traceparent", wireType)
+				return wireTypeError(wireType, "Traceparent")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10229,7 +10229,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Tracestate", wireType)
+				return wireTypeError(wireType, "Tracestate")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10261,7 +10261,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CallSite", wireType)
+				return wireTypeError(wireType, "CallSite")
 			}
 			m.CallSite = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10280,7 +10280,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Parent", wireType)
+				return wireTypeError(wireType, "Parent")
 			}
 			m.Parent = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10299,7 +10299,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Keywords", wireType)
+				return wireTypeError(wireType, "Keywords")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10331,7 +10331,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10350,7 +10350,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 14:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Spared", wireType)
+				return wireTypeError(wireType, "Spared")
 			}
 			m.Spared = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10369,7 +10369,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 15:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field OutlivesDriver", wireType)
+				return wireTypeError(wireType, "OutlivesDriver")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -10389,7 +10389,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			m.OutlivesDriver = bool(v != 0)
 		case 20:
 			if wireType != 5 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Caller", wireType)
+				return wireTypeError(wireType, "Caller")
 			}
 			m.Caller = 0
 			if (iNdEx + 4) > l {
@@ -10399,7 +10399,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx += 4
 		case 21:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10431,7 +10431,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 30:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Baggage", wireType)
+				return wireTypeError(wireType, "Baggage")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -10463,7 +10463,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 40:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CallAttempt", wireType)
+				return wireTypeError(wireType, "CallAttempt")
 			}
 			m.CallAttempt = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10482,7 +10482,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 41:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CallerRetries", wireType)
+				return wireTypeError(wireType, "CallerRetries")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -10502,7 +10502,7 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 			m.CallerRetries = bool(v != 0)
 		case 42:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Attempts", wireType)
+				return wireTypeError(wireType, "Attempts")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10589,7 +10589,7 @@ func (m *TaskAttempts) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Sequence", wireType)
+				return wireTypeError(wireType, "Sequence")
 			}
 			m.Sequence = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10608,7 +10608,7 @@ func (m *TaskAttempts) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Attempt", wireType)
+				return wireTypeError(wireType, "Attempt")
 			}
 			m.Attempt = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10627,7 +10627,7 @@ func (m *TaskAttempts) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Retries", wireType)
+				return wireTypeError(wireType, "Retries")
 			}
 			m.Retries = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10646,7 +10646,7 @@ func (m *TaskAttempts) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SharedCrashes", wireType)
+				return wireTypeError(wireType, "SharedCrashes")
 			}
 			m.SharedCrashes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10665,7 +10665,7 @@ func (m *TaskAttempts) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field OomKills", wireType)
+				return wireTypeError(wireType, "OomKills")
 			}
 			m.OomKills = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10735,7 +10735,7 @@ func (m *Put) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -10769,7 +10769,7 @@ func (m *Put) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -10803,7 +10803,7 @@ func (m *Put) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CallSite", wireType)
+				return wireTypeError(wireType, "CallSite")
 			}
 			m.CallSite = 0
 			for shift := uint(0); ; shift += 7 {
@@ -10873,7 +10873,7 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -10907,7 +10907,7 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Pin", wireType)
+				return wireTypeError(wireType, "Pin")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -10927,7 +10927,7 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 			m.Pin = bool(v != 0)
 		case 80:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reads", wireType)
+				return wireTypeError(wireType, "Reads")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -10998,7 +10998,7 @@ func (m *Release) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -11083,7 +11083,7 @@ func (m *Get) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -11117,7 +11117,7 @@ func (m *Get) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ReadyOnly", wireType)
+				return wireTypeError(wireType, "ReadyOnly")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11188,7 +11188,7 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -11222,7 +11222,7 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Force", wireType)
+				return wireTypeError(wireType, "Force")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11242,7 +11242,7 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 			m.Force = bool(v != 0)
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Recursive", wireType)
+				return wireTypeError(wireType, "Recursive")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11313,7 +11313,7 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -11347,7 +11347,7 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NoRestart", wireType)
+				return wireTypeError(wireType, "NoRestart")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11367,7 +11367,7 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 			m.NoRestart = bool(v != 0)
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field FromHandle", wireType)
+				return wireTypeError(wireType, "FromHandle")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11438,7 +11438,7 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Acked", wireType)
+				return wireTypeError(wireType, "Acked")
 			}
 			m.Acked = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11457,7 +11457,7 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Bytes", wireType)
+				return wireTypeError(wireType, "Bytes")
 			}
 			m.Bytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11476,7 +11476,7 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Count", wireType)
+				return wireTypeError(wireType, "Count")
 			}
 			m.Count = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11495,7 +11495,7 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ItemBytes", wireType)
+				return wireTypeError(wireType, "ItemBytes")
 			}
 			m.ItemBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11514,7 +11514,7 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Overflowing", wireType)
+				return wireTypeError(wireType, "Overflowing")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11585,7 +11585,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Template", wireType)
+				return wireTypeError(wireType, "Template")
 			}
 			m.Template = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11604,7 +11604,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Tasks", wireType)
+				return wireTypeError(wireType, "Tasks")
 			}
 			m.Tasks = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11623,7 +11623,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Asks", wireType)
+				return wireTypeError(wireType, "Asks")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11643,7 +11643,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			m.Asks = bool(v != 0)
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Draining", wireType)
+				return wireTypeError(wireType, "Draining")
 			}
 			m.Draining = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11662,7 +11662,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Refusal", wireType)
+				return wireTypeError(wireType, "Refusal")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -11698,7 +11698,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Concurrent", wireType)
+				return wireTypeError(wireType, "Concurrent")
 			}
 			m.Concurrent = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11717,7 +11717,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Overdue", wireType)
+				return wireTypeError(wireType, "Overdue")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11737,7 +11737,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			m.Overdue = bool(v != 0)
 		case 8:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Recall", wireType)
+				return wireTypeError(wireType, "Recall")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11757,7 +11757,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			m.Recall = bool(v != 0)
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field UseOwnBundles", wireType)
+				return wireTypeError(wireType, "UseOwnBundles")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -11777,7 +11777,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			m.UseOwnBundles = bool(v != 0)
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AskedNs", wireType)
+				return wireTypeError(wireType, "AskedNs")
 			}
 			m.AskedNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11796,7 +11796,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RoundTripNs", wireType)
+				return wireTypeError(wireType, "RoundTripNs")
 			}
 			m.RoundTripNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11815,7 +11815,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field StandbyLimit", wireType)
+				return wireTypeError(wireType, "StandbyLimit")
 			}
 			m.StandbyLimit = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11834,7 +11834,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 13:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field StandbyWaitNs", wireType)
+				return wireTypeError(wireType, "StandbyWaitNs")
 			}
 			m.StandbyWaitNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11853,7 +11853,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			}
 		case 14:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Ahead", wireType)
+				return wireTypeError(wireType, "Ahead")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -11885,7 +11885,7 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 15:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field DrainRound", wireType)
+				return wireTypeError(wireType, "DrainRound")
 			}
 			m.DrainRound = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11955,7 +11955,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Op", wireType)
+				return wireTypeError(wireType, "Op")
 			}
 			m.Op = 0
 			for shift := uint(0); ; shift += 7 {
@@ -11974,7 +11974,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12008,7 +12008,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Stamp", wireType)
+				return wireTypeError(wireType, "Stamp")
 			}
 			m.Stamp = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12027,7 +12027,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Number", wireType)
+				return wireTypeError(wireType, "Number")
 			}
 			m.Number = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12046,7 +12046,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeId", wireType)
+				return wireTypeError(wireType, "NodeId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12080,7 +12080,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Address", wireType)
+				return wireTypeError(wireType, "Address")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12112,7 +12112,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Avoid", wireType)
+				return wireTypeError(wireType, "Avoid")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12146,7 +12146,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Receiving", wireType)
+				return wireTypeError(wireType, "Receiving")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -12166,7 +12166,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			m.Receiving = bool(v != 0)
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12251,7 +12251,7 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Sequence", wireType)
+				return wireTypeError(wireType, "Sequence")
 			}
 			m.Sequence = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12270,7 +12270,7 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Index", wireType)
+				return wireTypeError(wireType, "Index")
 			}
 			m.Index = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12289,7 +12289,7 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12323,7 +12323,7 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12357,7 +12357,7 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Size", wireType)
+				return wireTypeError(wireType, "Size")
 			}
 			m.Size = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12376,7 +12376,7 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Overflowing", wireType)
+				return wireTypeError(wireType, "Overflowing")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -12396,7 +12396,7 @@ func (m *Result) UnmarshalVT(dAtA []byte) error {
 			m.Overflowing = bool(v != 0)
 		case 16:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Returned", wireType)
+				return wireTypeError(wireType, "Returned")
 			}
 			m.Returned = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12466,7 +12466,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Kind", wireType)
+				return wireTypeError(wireType, "Kind")
 			}
 			m.Kind = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12485,7 +12485,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Pid", wireType)
+				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12504,7 +12504,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Source", wireType)
+				return wireTypeError(wireType, "Source")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12536,7 +12536,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Lines", wireType)
+				return wireTypeError(wireType, "Lines")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -12568,7 +12568,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 60:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Drain", wireType)
+				return wireTypeError(wireType, "Drain")
 			}
 			m.Drain = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12587,7 +12587,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			}
 		case 61:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Alias", wireType)
+				return wireTypeError(wireType, "Alias")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -12621,7 +12621,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 62:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field DriverExited", wireType)
+				return wireTypeError(wireType, "DriverExited")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -12641,7 +12641,7 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 			m.DriverExited = bool(v != 0)
 		case 80:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Owner", wireType)
+				return wireTypeError(wireType, "Owner")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12728,7 +12728,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wireTypeError(wireType, "Id")
 			}
 			m.Id = 0
 			for shift := uint(0); ; shift += 7 {
@@ -12747,7 +12747,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field GetActor", wireType)
+				return wireTypeError(wireType, "GetActor")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12788,7 +12788,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field KeyValue", wireType)
+				return wireTypeError(wireType, "KeyValue")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12829,7 +12829,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Resources", wireType)
+				return wireTypeError(wireType, "Resources")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12870,7 +12870,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Explain", wireType)
+				return wireTypeError(wireType, "Explain")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12911,7 +12911,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field State", wireType)
+				return wireTypeError(wireType, "State")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12952,7 +12952,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CreatePlacementGroup", wireType)
+				return wireTypeError(wireType, "CreatePlacementGroup")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -12993,7 +12993,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RemovePlacementGroup", wireType)
+				return wireTypeError(wireType, "RemovePlacementGroup")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -13034,7 +13034,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ListPlacementGroups", wireType)
+				return wireTypeError(wireType, "ListPlacementGroups")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -13075,7 +13075,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ListNamedActors", wireType)
+				return wireTypeError(wireType, "ListNamedActors")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -13116,7 +13116,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 11:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ServedModule", wireType)
+				return wireTypeError(wireType, "ServedModule")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -13157,7 +13157,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field StartPermit", wireType)
+				return wireTypeError(wireType, "StartPermit")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -13198,7 +13198,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 20:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field OfferCode", wireType)
+				return wireTypeError(wireType, "OfferCode")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -13239,7 +13239,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 30:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reborrow", wireType)
+				return wireTypeError(wireType, "Reborrow")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -13280,7 +13280,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 50:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CopyBlock", wireType)
+				return wireTypeError(wireType, "CopyBlock")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -13321,7 +13321,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 51:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field BlockData", wireType)
+				return wireTypeError(wireType, "BlockData")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13355,7 +13355,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 60:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Adopt", wireType)
+				return wireTypeError(wireType, "Adopt")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13388,7 +13388,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 61:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Leave", wireType)
+				return wireTypeError(wireType, "Leave")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -13409,7 +13409,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			m.Kind = &Query_Leave{Leave: b}
 		case 72:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field LocateActor", wireType)
+				return wireTypeError(wireType, "LocateActor")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13442,7 +13442,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 80:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RenewHolds", wireType)
+				return wireTypeError(wireType, "RenewHolds")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -13483,7 +13483,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 81:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field LinkClosed", wireType)
+				return wireTypeError(wireType, "LinkClosed")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13516,7 +13516,7 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 82:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ReattachActor", wireType)
+				return wireTypeError(wireType, "ReattachActor")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13600,7 +13600,7 @@ func (m *RenewHolds) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13682,7 +13682,7 @@ func (m *RenewHolds) UnmarshalVT(dAtA []byte) error {
 					m.Stamps = append(m.Stamps, v)
 				}
 			} else {
-				return fmt.Errorf("proto: wrong wireType = %d for field Stamps", wireType)
+				return wireTypeError(wireType, "Stamps")
 			}
 		default:
 			iNdEx = preIndex
@@ -13737,7 +13737,7 @@ func (m *ObjectsAt) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -13773,7 +13773,7 @@ func (m *ObjectsAt) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13858,7 +13858,7 @@ func (m *Reborrow) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13892,7 +13892,7 @@ func (m *Reborrow) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Path", wireType)
+				return wireTypeError(wireType, "Path")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13977,7 +13977,7 @@ func (m *ActorLocation) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field State", wireType)
+				return wireTypeError(wireType, "State")
 			}
 			m.State = 0
 			for shift := uint(0); ; shift += 7 {
@@ -13996,7 +13996,7 @@ func (m *ActorLocation) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -14030,7 +14030,7 @@ func (m *ActorLocation) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14049,7 +14049,7 @@ func (m *ActorLocation) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CallRetries", wireType)
+				return wireTypeError(wireType, "CallRetries")
 			}
 			m.CallRetries = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14068,7 +14068,7 @@ func (m *ActorLocation) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14100,7 +14100,7 @@ func (m *ActorLocation) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Next", wireType)
+				return wireTypeError(wireType, "Next")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -14185,7 +14185,7 @@ func (m *PeerAddress) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeId", wireType)
+				return wireTypeError(wireType, "NodeId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -14219,7 +14219,7 @@ func (m *PeerAddress) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Address", wireType)
+				return wireTypeError(wireType, "Address")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14251,7 +14251,7 @@ func (m *PeerAddress) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Epoch", wireType)
+				return wireTypeError(wireType, "Epoch")
 			}
 			m.Epoch = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14321,7 +14321,7 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Schema", wireType)
+				return wireTypeError(wireType, "Schema")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14353,7 +14353,7 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Contract", wireType)
+				return wireTypeError(wireType, "Contract")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14385,7 +14385,7 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field File", wireType)
+				return wireTypeError(wireType, "File")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14468,7 +14468,7 @@ func (m *OfferCode) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Path", wireType)
+				return wireTypeError(wireType, "Path")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14500,7 +14500,7 @@ func (m *OfferCode) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Directory", wireType)
+				return wireTypeError(wireType, "Directory")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -14571,7 +14571,7 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Method", wireType)
+				return wireTypeError(wireType, "Method")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14603,7 +14603,7 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Request", wireType)
+				return wireTypeError(wireType, "Request")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -14688,7 +14688,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PlacementGroupId", wireType)
+				return wireTypeError(wireType, "PlacementGroupId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -14722,7 +14722,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Bundles", wireType)
+				return wireTypeError(wireType, "Bundles")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -14756,7 +14756,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Strategy", wireType)
+				return wireTypeError(wireType, "Strategy")
 			}
 			m.Strategy = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14775,7 +14775,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -14807,7 +14807,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Detached", wireType)
+				return wireTypeError(wireType, "Detached")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -14827,7 +14827,7 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 			m.Detached = bool(v != 0)
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WaitNs", wireType)
+				return wireTypeError(wireType, "WaitNs")
 			}
 			m.WaitNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -14897,7 +14897,7 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Resources", wireType)
+				return wireTypeError(wireType, "Resources")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15010,7 +15010,7 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field LabelSelector", wireType)
+				return wireTypeError(wireType, "LabelSelector")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15137,7 +15137,7 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeResources", wireType)
+				return wireTypeError(wireType, "NodeResources")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15301,7 +15301,7 @@ func (m *RemovePlacementGroup) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PlacementGroupId", wireType)
+				return wireTypeError(wireType, "PlacementGroupId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -15386,7 +15386,7 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PlacementGroupId", wireType)
+				return wireTypeError(wireType, "PlacementGroupId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -15420,7 +15420,7 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -15503,7 +15503,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PlacementGroupId", wireType)
+				return wireTypeError(wireType, "PlacementGroupId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -15537,7 +15537,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -15569,7 +15569,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Strategy", wireType)
+				return wireTypeError(wireType, "Strategy")
 			}
 			m.Strategy = 0
 			for shift := uint(0); ; shift += 7 {
@@ -15588,7 +15588,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field State", wireType)
+				return wireTypeError(wireType, "State")
 			}
 			m.State = 0
 			for shift := uint(0); ; shift += 7 {
@@ -15607,7 +15607,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Bundles", wireType)
+				return wireTypeError(wireType, "Bundles")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -15641,7 +15641,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field BundleNodes", wireType)
+				return wireTypeError(wireType, "BundleNodes")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -15673,7 +15673,7 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -15756,7 +15756,7 @@ func (m *ListNamedActors) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AllNamespaces", wireType)
+				return wireTypeError(wireType, "AllNamespaces")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -15827,7 +15827,7 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -15859,7 +15859,7 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -15942,7 +15942,7 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -15974,7 +15974,7 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -16006,7 +16006,7 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -16091,7 +16091,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Op", wireType)
+				return wireTypeError(wireType, "Op")
 			}
 			m.Op = 0
 			for shift := uint(0); ; shift += 7 {
@@ -16110,7 +16110,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -16142,7 +16142,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Key", wireType)
+				return wireTypeError(wireType, "Key")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -16174,7 +16174,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -16208,7 +16208,7 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Version", wireType)
+				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
 			for shift := uint(0); ; shift += 7 {
@@ -16380,7 +16380,7 @@ func (m *ExplainTask) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -16465,7 +16465,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wireTypeError(wireType, "Id")
 			}
 			m.Id = 0
 			for shift := uint(0); ; shift += 7 {
@@ -16484,7 +16484,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Error", wireType)
+				return wireTypeError(wireType, "Error")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16520,7 +16520,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Actor", wireType)
+				return wireTypeError(wireType, "Actor")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16556,7 +16556,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Entries", wireType)
+				return wireTypeError(wireType, "Entries")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16590,7 +16590,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Total", wireType)
+				return wireTypeError(wireType, "Total")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16703,7 +16703,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Available", wireType)
+				return wireTypeError(wireType, "Available")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16816,7 +16816,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Text", wireType)
+				return wireTypeError(wireType, "Text")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -16848,7 +16848,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field State", wireType)
+				return wireTypeError(wireType, "State")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -16882,7 +16882,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PlacementGroups", wireType)
+				return wireTypeError(wireType, "PlacementGroups")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16916,7 +16916,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NamedActors", wireType)
+				return wireTypeError(wireType, "NamedActors")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -16950,7 +16950,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PermitNs", wireType)
+				return wireTypeError(wireType, "PermitNs")
 			}
 			m.PermitNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -16969,7 +16969,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeLabels", wireType)
+				return wireTypeError(wireType, "NodeLabels")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -17096,7 +17096,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 30:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -17130,7 +17130,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 50:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field BlockData", wireType)
+				return wireTypeError(wireType, "BlockData")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -17164,7 +17164,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 60:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Location", wireType)
+				return wireTypeError(wireType, "Location")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -17200,7 +17200,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 80:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PendingObjectIds", wireType)
+				return wireTypeError(wireType, "PendingObjectIds")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -17234,7 +17234,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 81:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Elsewhere", wireType)
+				return wireTypeError(wireType, "Elsewhere")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -17268,7 +17268,7 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 82:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field HoldsRenewed", wireType)
+				return wireTypeError(wireType, "HoldsRenewed")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -17339,7 +17339,7 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -17373,7 +17373,7 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Class", wireType)
+				return wireTypeError(wireType, "Class")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -17405,7 +17405,7 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Template", wireType)
+				return wireTypeError(wireType, "Template")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -17492,7 +17492,7 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Key", wireType)
+				return wireTypeError(wireType, "Key")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -17524,7 +17524,7 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -17558,7 +17558,7 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Version", wireType)
+				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17628,7 +17628,7 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Segment", wireType)
+				return wireTypeError(wireType, "Segment")
 			}
 			m.Segment = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17647,7 +17647,7 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Size", wireType)
+				return wireTypeError(wireType, "Size")
 			}
 			m.Size = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17666,7 +17666,7 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field File", wireType)
+				return wireTypeError(wireType, "File")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -17686,7 +17686,7 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 			m.File = bool(v != 0)
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeFd", wireType)
+				return wireTypeError(wireType, "NodeFd")
 			}
 			m.NodeFd = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17756,7 +17756,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wireTypeError(wireType, "Id")
 			}
 			m.Id = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17775,7 +17775,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Bytes", wireType)
+				return wireTypeError(wireType, "Bytes")
 			}
 			m.Bytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17794,7 +17794,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CallSite", wireType)
+				return wireTypeError(wireType, "CallSite")
 			}
 			m.CallSite = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17813,7 +17813,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TimeoutNs", wireType)
+				return wireTypeError(wireType, "TimeoutNs")
 			}
 			m.TimeoutNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17832,7 +17832,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Withdraw", wireType)
+				return wireTypeError(wireType, "Withdraw")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -17852,7 +17852,7 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 			m.Withdraw = bool(v != 0)
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ByNode", wireType)
+				return wireTypeError(wireType, "ByNode")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -17923,7 +17923,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wireTypeError(wireType, "Id")
 			}
 			m.Id = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17942,7 +17942,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Bytes", wireType)
+				return wireTypeError(wireType, "Bytes")
 			}
 			m.Bytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17961,7 +17961,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Segment", wireType)
+				return wireTypeError(wireType, "Segment")
 			}
 			m.Segment = 0
 			for shift := uint(0); ; shift += 7 {
@@ -17980,7 +17980,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Error", wireType)
+				return wireTypeError(wireType, "Error")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -18016,7 +18016,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeFd", wireType)
+				return wireTypeError(wireType, "NodeFd")
 			}
 			m.NodeFd = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18086,7 +18086,7 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Blocks", wireType)
+				return wireTypeError(wireType, "Blocks")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -18120,7 +18120,7 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field GiveBack", wireType)
+				return wireTypeError(wireType, "GiveBack")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -18191,7 +18191,7 @@ func (m *Unpin) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -18276,7 +18276,7 @@ func (m *SegmentGone) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Segment", wireType)
+				return wireTypeError(wireType, "Segment")
 			}
 			m.Segment = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18346,7 +18346,7 @@ func (m *Collect) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field HeldBytes", wireType)
+				return wireTypeError(wireType, "HeldBytes")
 			}
 			m.HeldBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18416,7 +18416,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wireTypeError(wireType, "Handle")
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18435,7 +18435,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Lane", wireType)
+				return wireTypeError(wireType, "Lane")
 			}
 			m.Lane = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18454,7 +18454,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Template", wireType)
+				return wireTypeError(wireType, "Template")
 			}
 			m.Template = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18473,7 +18473,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TaskId", wireType)
+				return wireTypeError(wireType, "TaskId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -18507,7 +18507,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Attempt", wireType)
+				return wireTypeError(wireType, "Attempt")
 			}
 			m.Attempt = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18526,7 +18526,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Args", wireType)
+				return wireTypeError(wireType, "Args")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -18560,7 +18560,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Resolved", wireType)
+				return wireTypeError(wireType, "Resolved")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -18594,7 +18594,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -18628,7 +18628,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18647,7 +18647,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TimeoutNs", wireType)
+				return wireTypeError(wireType, "TimeoutNs")
 			}
 			m.TimeoutNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18666,7 +18666,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Traceparent", wireType)
+				return wireTypeError(wireType, "Traceparent")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -18698,7 +18698,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Tracestate", wireType)
+				return wireTypeError(wireType, "Tracestate")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -18730,7 +18730,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Resources", wireType)
+				return wireTypeError(wireType, "Resources")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -18915,11 +18915,11 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 					m.Gpus = append(m.Gpus, v)
 				}
 			} else {
-				return fmt.Errorf("proto: wrong wireType = %d for field Gpus", wireType)
+				return wireTypeError(wireType, "Gpus")
 			}
 		case 15:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Keywords", wireType)
+				return wireTypeError(wireType, "Keywords")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -18951,7 +18951,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 16:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MayRunAgain", wireType)
+				return wireTypeError(wireType, "MayRunAgain")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -18971,7 +18971,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			m.MayRunAgain = bool(v != 0)
 		case 17:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field QueuedNs", wireType)
+				return wireTypeError(wireType, "QueuedNs")
 			}
 			m.QueuedNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -18990,7 +18990,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 18:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Checkpoint", wireType)
+				return wireTypeError(wireType, "Checkpoint")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -19026,7 +19026,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 19:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NeedsPermit", wireType)
+				return wireTypeError(wireType, "NeedsPermit")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -19046,7 +19046,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			m.NeedsPermit = bool(v != 0)
 		case 20:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -19078,7 +19078,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 30:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Baggage", wireType)
+				return wireTypeError(wireType, "Baggage")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -19110,7 +19110,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 31:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SentUnixNs", wireType)
+				return wireTypeError(wireType, "SentUnixNs")
 			}
 			m.SentUnixNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19129,7 +19129,7 @@ func (m *Execute) UnmarshalVT(dAtA []byte) error {
 			}
 		case 70:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ReportStart", wireType)
+				return wireTypeError(wireType, "ReportStart")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -19200,7 +19200,7 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -19234,7 +19234,7 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -19268,7 +19268,7 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -19353,7 +19353,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wireTypeError(wireType, "Handle")
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19372,7 +19372,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Results", wireType)
+				return wireTypeError(wireType, "Results")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -19404,7 +19404,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Failed", wireType)
+				return wireTypeError(wireType, "Failed")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -19424,7 +19424,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 			m.Failed = bool(v != 0)
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RunNs", wireType)
+				return wireTypeError(wireType, "RunNs")
 			}
 			m.RunNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19443,7 +19443,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ExitActor", wireType)
+				return wireTypeError(wireType, "ExitActor")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -19463,7 +19463,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 			m.ExitActor = bool(v != 0)
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ErrorNames", wireType)
+				return wireTypeError(wireType, "ErrorNames")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -19495,7 +19495,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ExitWorker", wireType)
+				return wireTypeError(wireType, "ExitWorker")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -19515,7 +19515,7 @@ func (m *Done) UnmarshalVT(dAtA []byte) error {
 			m.ExitWorker = bool(v != 0)
 		case 30:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field WaitedNs", wireType)
+				return wireTypeError(wireType, "WaitedNs")
 			}
 			m.WaitedNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19585,7 +19585,7 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wireTypeError(wireType, "Handle")
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19604,7 +19604,7 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Index", wireType)
+				return wireTypeError(wireType, "Index")
 			}
 			m.Index = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19623,7 +19623,7 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -19708,7 +19708,7 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -19742,7 +19742,7 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Items", wireType)
+				return wireTypeError(wireType, "Items")
 			}
 			m.Items = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19761,7 +19761,7 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wireTypeError(wireType, "Handle")
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19831,7 +19831,7 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wireTypeError(wireType, "Handle")
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -19922,11 +19922,11 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 					m.Returned = append(m.Returned, v)
 				}
 			} else {
-				return fmt.Errorf("proto: wrong wireType = %d for field Returned", wireType)
+				return wireTypeError(wireType, "Returned")
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Awaited", wireType)
+				return wireTypeError(wireType, "Awaited")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -19960,7 +19960,7 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Asked", wireType)
+				return wireTypeError(wireType, "Asked")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -19996,7 +19996,7 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Room", wireType)
+				return wireTypeError(wireType, "Room")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -20067,7 +20067,7 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -20101,7 +20101,7 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Need", wireType)
+				return wireTypeError(wireType, "Need")
 			}
 			m.Need = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20171,7 +20171,7 @@ func (m *Unblocked) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wireTypeError(wireType, "Handle")
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20190,7 +20190,7 @@ func (m *Unblocked) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Started", wireType)
+				return wireTypeError(wireType, "Started")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -20261,7 +20261,7 @@ func (m *Revoke) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Lane", wireType)
+				return wireTypeError(wireType, "Lane")
 			}
 			m.Lane = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20331,7 +20331,7 @@ func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Lane", wireType)
+				return wireTypeError(wireType, "Lane")
 			}
 			m.Lane = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20422,7 +20422,7 @@ func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 					m.Returned = append(m.Returned, v)
 				}
 			} else {
-				return fmt.Errorf("proto: wrong wireType = %d for field Returned", wireType)
+				return wireTypeError(wireType, "Returned")
 			}
 		default:
 			iNdEx = preIndex
@@ -20477,7 +20477,7 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wireTypeError(wireType, "Handle")
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20496,7 +20496,7 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -20579,7 +20579,7 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -20613,7 +20613,7 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20632,7 +20632,7 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Death", wireType)
+				return wireTypeError(wireType, "Death")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -20719,7 +20719,7 @@ func (m *Exit) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -20823,7 +20823,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Sequence", wireType)
+				return wireTypeError(wireType, "Sequence")
 			}
 			m.Sequence = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20842,7 +20842,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TaskId", wireType)
+				return wireTypeError(wireType, "TaskId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -20873,7 +20873,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Template", wireType)
+				return wireTypeError(wireType, "Template")
 			}
 			m.Template = 0
 			for shift := uint(0); ; shift += 7 {
@@ -20892,7 +20892,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Args", wireType)
+				return wireTypeError(wireType, "Args")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -20923,7 +20923,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RefArgs", wireType)
+				return wireTypeError(wireType, "RefArgs")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -20957,7 +20957,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -20988,7 +20988,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TimeoutNs", wireType)
+				return wireTypeError(wireType, "TimeoutNs")
 			}
 			m.TimeoutNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21007,7 +21007,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Traceparent", wireType)
+				return wireTypeError(wireType, "Traceparent")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -21043,7 +21043,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Tracestate", wireType)
+				return wireTypeError(wireType, "Tracestate")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -21079,7 +21079,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CallSite", wireType)
+				return wireTypeError(wireType, "CallSite")
 			}
 			m.CallSite = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21098,7 +21098,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Parent", wireType)
+				return wireTypeError(wireType, "Parent")
 			}
 			m.Parent = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21117,7 +21117,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Keywords", wireType)
+				return wireTypeError(wireType, "Keywords")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -21153,7 +21153,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21172,7 +21172,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 14:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Spared", wireType)
+				return wireTypeError(wireType, "Spared")
 			}
 			m.Spared = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21191,7 +21191,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 15:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field OutlivesDriver", wireType)
+				return wireTypeError(wireType, "OutlivesDriver")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -21211,7 +21211,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			m.OutlivesDriver = bool(v != 0)
 		case 20:
 			if wireType != 5 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Caller", wireType)
+				return wireTypeError(wireType, "Caller")
 			}
 			m.Caller = 0
 			if (iNdEx + 4) > l {
@@ -21221,7 +21221,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx += 4
 		case 21:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -21257,7 +21257,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 30:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Baggage", wireType)
+				return wireTypeError(wireType, "Baggage")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -21293,7 +21293,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 40:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CallAttempt", wireType)
+				return wireTypeError(wireType, "CallAttempt")
 			}
 			m.CallAttempt = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21312,7 +21312,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 41:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CallerRetries", wireType)
+				return wireTypeError(wireType, "CallerRetries")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -21332,7 +21332,7 @@ func (m *Submit) UnmarshalVTUnsafe(dAtA []byte) error {
 			m.CallerRetries = bool(v != 0)
 		case 42:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Attempts", wireType)
+				return wireTypeError(wireType, "Attempts")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -21428,7 +21428,7 @@ func (m *Release) UnmarshalVTUnsafe(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectIds", wireType)
+				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -21528,7 +21528,7 @@ func (m *Result) UnmarshalVTUnsafe(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Sequence", wireType)
+				return wireTypeError(wireType, "Sequence")
 			}
 			m.Sequence = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21547,7 +21547,7 @@ func (m *Result) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Index", wireType)
+				return wireTypeError(wireType, "Index")
 			}
 			m.Index = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21566,7 +21566,7 @@ func (m *Result) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -21597,7 +21597,7 @@ func (m *Result) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -21628,7 +21628,7 @@ func (m *Result) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Size", wireType)
+				return wireTypeError(wireType, "Size")
 			}
 			m.Size = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21647,7 +21647,7 @@ func (m *Result) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Overflowing", wireType)
+				return wireTypeError(wireType, "Overflowing")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -21667,7 +21667,7 @@ func (m *Result) UnmarshalVTUnsafe(dAtA []byte) error {
 			m.Overflowing = bool(v != 0)
 		case 16:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Returned", wireType)
+				return wireTypeError(wireType, "Returned")
 			}
 			m.Returned = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21833,7 +21833,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Handle", wireType)
+				return wireTypeError(wireType, "Handle")
 			}
 			m.Handle = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21852,7 +21852,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Lane", wireType)
+				return wireTypeError(wireType, "Lane")
 			}
 			m.Lane = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21871,7 +21871,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Template", wireType)
+				return wireTypeError(wireType, "Template")
 			}
 			m.Template = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21890,7 +21890,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TaskId", wireType)
+				return wireTypeError(wireType, "TaskId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -21921,7 +21921,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Attempt", wireType)
+				return wireTypeError(wireType, "Attempt")
 			}
 			m.Attempt = 0
 			for shift := uint(0); ; shift += 7 {
@@ -21940,7 +21940,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Args", wireType)
+				return wireTypeError(wireType, "Args")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -21971,7 +21971,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Resolved", wireType)
+				return wireTypeError(wireType, "Resolved")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -22005,7 +22005,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -22036,7 +22036,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Incarnation", wireType)
+				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -22055,7 +22055,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TimeoutNs", wireType)
+				return wireTypeError(wireType, "TimeoutNs")
 			}
 			m.TimeoutNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -22074,7 +22074,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 11:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Traceparent", wireType)
+				return wireTypeError(wireType, "Traceparent")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -22110,7 +22110,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Tracestate", wireType)
+				return wireTypeError(wireType, "Tracestate")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -22146,7 +22146,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Resources", wireType)
+				return wireTypeError(wireType, "Resources")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -22335,11 +22335,11 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 					m.Gpus = append(m.Gpus, v)
 				}
 			} else {
-				return fmt.Errorf("proto: wrong wireType = %d for field Gpus", wireType)
+				return wireTypeError(wireType, "Gpus")
 			}
 		case 15:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Keywords", wireType)
+				return wireTypeError(wireType, "Keywords")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -22375,7 +22375,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 16:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MayRunAgain", wireType)
+				return wireTypeError(wireType, "MayRunAgain")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -22395,7 +22395,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			m.MayRunAgain = bool(v != 0)
 		case 17:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field QueuedNs", wireType)
+				return wireTypeError(wireType, "QueuedNs")
 			}
 			m.QueuedNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -22414,7 +22414,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 18:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Checkpoint", wireType)
+				return wireTypeError(wireType, "Checkpoint")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -22450,7 +22450,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 19:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NeedsPermit", wireType)
+				return wireTypeError(wireType, "NeedsPermit")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -22470,7 +22470,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			m.NeedsPermit = bool(v != 0)
 		case 20:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -22506,7 +22506,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 30:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Baggage", wireType)
+				return wireTypeError(wireType, "Baggage")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -22542,7 +22542,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 31:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SentUnixNs", wireType)
+				return wireTypeError(wireType, "SentUnixNs")
 			}
 			m.SentUnixNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -22561,7 +22561,7 @@ func (m *Execute) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 70:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ReportStart", wireType)
+				return wireTypeError(wireType, "ReportStart")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {

@@ -1371,7 +1371,7 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeId", wireType)
+				return wireTypeError(wireType, "NodeId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -1405,7 +1405,7 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Soft", wireType)
+				return wireTypeError(wireType, "Soft")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -1476,7 +1476,7 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PlacementGroupId", wireType)
+				return wireTypeError(wireType, "PlacementGroupId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -1510,7 +1510,7 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field BundleIndex", wireType)
+				return wireTypeError(wireType, "BundleIndex")
 			}
 			m.BundleIndex = 0
 			for shift := uint(0); ; shift += 7 {
@@ -1529,7 +1529,7 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CaptureChildTasks", wireType)
+				return wireTypeError(wireType, "CaptureChildTasks")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -1600,7 +1600,7 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Hard", wireType)
+				return wireTypeError(wireType, "Hard")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -1727,7 +1727,7 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Soft", wireType)
+				return wireTypeError(wireType, "Soft")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -1905,7 +1905,7 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Spread", wireType)
+				return wireTypeError(wireType, "Spread")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -1926,7 +1926,7 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 			m.Kind = &SchedulingStrategy_Spread{Spread: b}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeAffinity", wireType)
+				return wireTypeError(wireType, "NodeAffinity")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -1967,7 +1967,7 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PlacementGroup", wireType)
+				return wireTypeError(wireType, "PlacementGroup")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -2008,7 +2008,7 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NodeLabels", wireType)
+				return wireTypeError(wireType, "NodeLabels")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -2100,7 +2100,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NumCpus", wireType)
+				return wireTypeError(wireType, "NumCpus")
 			}
 			var v int64
 			for shift := uint(0); ; shift += 7 {
@@ -2120,7 +2120,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.NumCpus = &v
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NumGpus", wireType)
+				return wireTypeError(wireType, "NumGpus")
 			}
 			var v int64
 			for shift := uint(0); ; shift += 7 {
@@ -2140,7 +2140,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.NumGpus = &v
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Memory", wireType)
+				return wireTypeError(wireType, "Memory")
 			}
 			var v int64
 			for shift := uint(0); ; shift += 7 {
@@ -2160,7 +2160,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.Memory = &v
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Resources", wireType)
+				return wireTypeError(wireType, "Resources")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -2273,7 +2273,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AcceleratorType", wireType)
+				return wireTypeError(wireType, "AcceleratorType")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -2305,7 +2305,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field LabelSelector", wireType)
+				return wireTypeError(wireType, "LabelSelector")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -2432,7 +2432,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field FallbackStrategy", wireType)
+				return wireTypeError(wireType, "FallbackStrategy")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -2464,7 +2464,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SchedulingStrategy", wireType)
+				return wireTypeError(wireType, "SchedulingStrategy")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -2500,7 +2500,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NumReturns", wireType)
+				return wireTypeError(wireType, "NumReturns")
 			}
 			var v int32
 			for shift := uint(0); ; shift += 7 {
@@ -2520,7 +2520,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.NumReturns = &v
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Streaming", wireType)
+				return wireTypeError(wireType, "Streaming")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -2540,7 +2540,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.Streaming = bool(v != 0)
 		case 11:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field GeneratorBackpressure", wireType)
+				return wireTypeError(wireType, "GeneratorBackpressure")
 			}
 			m.GeneratorBackpressure = 0
 			for shift := uint(0); ; shift += 7 {
@@ -2559,7 +2559,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 12:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MaxRetries", wireType)
+				return wireTypeError(wireType, "MaxRetries")
 			}
 			var v int32
 			for shift := uint(0); ; shift += 7 {
@@ -2579,7 +2579,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.MaxRetries = &v
 		case 13:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RetryExceptions", wireType)
+				return wireTypeError(wireType, "RetryExceptions")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -2599,7 +2599,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.RetryExceptions = bool(v != 0)
 		case 14:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RetryExceptionNames", wireType)
+				return wireTypeError(wireType, "RetryExceptionNames")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -2631,7 +2631,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 15:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MaxCalls", wireType)
+				return wireTypeError(wireType, "MaxCalls")
 			}
 			m.MaxCalls = 0
 			for shift := uint(0); ; shift += 7 {
@@ -2650,7 +2650,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 16:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MaxRestarts", wireType)
+				return wireTypeError(wireType, "MaxRestarts")
 			}
 			var v int32
 			for shift := uint(0); ; shift += 7 {
@@ -2670,7 +2670,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.MaxRestarts = &v
 		case 17:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MaxTaskRetries", wireType)
+				return wireTypeError(wireType, "MaxTaskRetries")
 			}
 			var v int32
 			for shift := uint(0); ; shift += 7 {
@@ -2690,7 +2690,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.MaxTaskRetries = &v
 		case 18:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MaxPendingCalls", wireType)
+				return wireTypeError(wireType, "MaxPendingCalls")
 			}
 			var v int32
 			for shift := uint(0); ; shift += 7 {
@@ -2710,7 +2710,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.MaxPendingCalls = &v
 		case 19:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field MaxConcurrency", wireType)
+				return wireTypeError(wireType, "MaxConcurrency")
 			}
 			m.MaxConcurrency = 0
 			for shift := uint(0); ; shift += 7 {
@@ -2729,7 +2729,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 20:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ConcurrencyGroups", wireType)
+				return wireTypeError(wireType, "ConcurrencyGroups")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -2842,7 +2842,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 21:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ConcurrencyGroup", wireType)
+				return wireTypeError(wireType, "ConcurrencyGroup")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -2874,7 +2874,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 22:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AllowOutOfOrderExecution", wireType)
+				return wireTypeError(wireType, "AllowOutOfOrderExecution")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -2894,7 +2894,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.AllowOutOfOrderExecution = bool(v != 0)
 		case 23:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Lifetime", wireType)
+				return wireTypeError(wireType, "Lifetime")
 			}
 			m.Lifetime = 0
 			for shift := uint(0); ; shift += 7 {
@@ -2913,7 +2913,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 24:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -2945,7 +2945,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 25:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Namespace", wireType)
+				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -2977,7 +2977,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 26:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field GetIfExists", wireType)
+				return wireTypeError(wireType, "GetIfExists")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -2997,7 +2997,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.GetIfExists = bool(v != 0)
 		case 27:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Env", wireType)
+				return wireTypeError(wireType, "Env")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -3124,7 +3124,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 28:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RuntimeEnv", wireType)
+				return wireTypeError(wireType, "RuntimeEnv")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -3156,7 +3156,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 29:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Isolation", wireType)
+				return wireTypeError(wireType, "Isolation")
 			}
 			m.Isolation = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3175,7 +3175,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 30:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Labels", wireType)
+				return wireTypeError(wireType, "Labels")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -3302,7 +3302,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 31:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NoTaskEvents", wireType)
+				return wireTypeError(wireType, "NoTaskEvents")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -3322,7 +3322,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.NoTaskEvents = bool(v != 0)
 		case 32:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TensorTransport", wireType)
+				return wireTypeError(wireType, "TensorTransport")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -3342,7 +3342,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.TensorTransport = bool(v != 0)
 		case 33:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectStoreMemory", wireType)
+				return wireTypeError(wireType, "ObjectStoreMemory")
 			}
 			m.ObjectStoreMemory = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3361,7 +3361,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 34:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Priority", wireType)
+				return wireTypeError(wireType, "Priority")
 			}
 			var v int32
 			for shift := uint(0); ; shift += 7 {
@@ -3382,7 +3382,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.Priority = &v
 		case 35:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TimeLimitNs", wireType)
+				return wireTypeError(wireType, "TimeLimitNs")
 			}
 			m.TimeLimitNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3401,7 +3401,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			}
 		case 36:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RetryDelayNs", wireType)
+				return wireTypeError(wireType, "RetryDelayNs")
 			}
 			var v int64
 			for shift := uint(0); ; shift += 7 {
@@ -3421,7 +3421,7 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			m.RetryDelayNs = &v
 		case 37:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field RetryDelayMaxNs", wireType)
+				return wireTypeError(wireType, "RetryDelayMaxNs")
 			}
 			m.RetryDelayMaxNs = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3491,7 +3491,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+				return wireTypeError(wireType, "Id")
 			}
 			m.Id = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3510,7 +3510,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Kind", wireType)
+				return wireTypeError(wireType, "Kind")
 			}
 			m.Kind = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3529,7 +3529,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -3561,7 +3561,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Language", wireType)
+				return wireTypeError(wireType, "Language")
 			}
 			m.Language = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3580,7 +3580,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Fingerprint", wireType)
+				return wireTypeError(wireType, "Fingerprint")
 			}
 			m.Fingerprint = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3599,7 +3599,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field NumReturns", wireType)
+				return wireTypeError(wireType, "NumReturns")
 			}
 			m.NumReturns = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3618,7 +3618,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Options", wireType)
+				return wireTypeError(wireType, "Options")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -3654,7 +3654,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Class", wireType)
+				return wireTypeError(wireType, "Class")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -3686,7 +3686,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Definition", wireType)
+				return wireTypeError(wireType, "Definition")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -3720,7 +3720,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Portable", wireType)
+				return wireTypeError(wireType, "Portable")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -3740,7 +3740,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			m.Portable = bool(v != 0)
 		case 11:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Description", wireType)
+				return wireTypeError(wireType, "Description")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -3774,7 +3774,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Executable", wireType)
+				return wireTypeError(wireType, "Executable")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -3806,7 +3806,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Contract", wireType)
+				return wireTypeError(wireType, "Contract")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -3838,7 +3838,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 14:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Imports", wireType)
+				return wireTypeError(wireType, "Imports")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -3870,7 +3870,7 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 30:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CodeDigest", wireType)
+				return wireTypeError(wireType, "CodeDigest")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -3953,7 +3953,7 @@ func (m *RefArg) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Position", wireType)
+				return wireTypeError(wireType, "Position")
 			}
 			m.Position = 0
 			for shift := uint(0); ; shift += 7 {
@@ -3972,7 +3972,7 @@ func (m *RefArg) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -4006,7 +4006,7 @@ func (m *RefArg) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Checkpoint", wireType)
+				return wireTypeError(wireType, "Checkpoint")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -4077,7 +4077,7 @@ func (m *ResolvedArg) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Position", wireType)
+				return wireTypeError(wireType, "Position")
 			}
 			m.Position = 0
 			for shift := uint(0); ; shift += 7 {
@@ -4096,7 +4096,7 @@ func (m *ResolvedArg) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -4130,7 +4130,7 @@ func (m *ResolvedArg) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -4233,7 +4233,7 @@ func (m *RefArg) UnmarshalVTUnsafe(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Position", wireType)
+				return wireTypeError(wireType, "Position")
 			}
 			m.Position = 0
 			for shift := uint(0); ; shift += 7 {
@@ -4252,7 +4252,7 @@ func (m *RefArg) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -4283,7 +4283,7 @@ func (m *RefArg) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Checkpoint", wireType)
+				return wireTypeError(wireType, "Checkpoint")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -4354,7 +4354,7 @@ func (m *ResolvedArg) UnmarshalVTUnsafe(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Position", wireType)
+				return wireTypeError(wireType, "Position")
 			}
 			m.Position = 0
 			for shift := uint(0); ; shift += 7 {
@@ -4373,7 +4373,7 @@ func (m *ResolvedArg) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Value", wireType)
+				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -4404,7 +4404,7 @@ func (m *ResolvedArg) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {

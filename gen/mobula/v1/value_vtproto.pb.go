@@ -664,7 +664,7 @@ func (m *Block) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Segment", wireType)
+				return wireTypeError(wireType, "Segment")
 			}
 			m.Segment = 0
 			for shift := uint(0); ; shift += 7 {
@@ -683,7 +683,7 @@ func (m *Block) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Offset", wireType)
+				return wireTypeError(wireType, "Offset")
 			}
 			m.Offset = 0
 			for shift := uint(0); ; shift += 7 {
@@ -702,7 +702,7 @@ func (m *Block) UnmarshalVT(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Size", wireType)
+				return wireTypeError(wireType, "Size")
 			}
 			m.Size = 0
 			for shift := uint(0); ; shift += 7 {
@@ -721,7 +721,7 @@ func (m *Block) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PreferCopy", wireType)
+				return wireTypeError(wireType, "PreferCopy")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -792,7 +792,7 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Format", wireType)
+				return wireTypeError(wireType, "Format")
 			}
 			m.Format = 0
 			for shift := uint(0); ; shift += 7 {
@@ -811,7 +811,7 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Meta", wireType)
+				return wireTypeError(wireType, "Meta")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -845,7 +845,7 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Buffers", wireType)
+				return wireTypeError(wireType, "Buffers")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -877,7 +877,7 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Refs", wireType)
+				return wireTypeError(wireType, "Refs")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -911,7 +911,7 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Block", wireType)
+				return wireTypeError(wireType, "Block")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -947,7 +947,7 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AwayBytes", wireType)
+				return wireTypeError(wireType, "AwayBytes")
 			}
 			m.AwayBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -966,7 +966,7 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AwayStamp", wireType)
+				return wireTypeError(wireType, "AwayStamp")
 			}
 			m.AwayStamp = 0
 			for shift := uint(0); ; shift += 7 {
@@ -985,7 +985,7 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AwayAtSender", wireType)
+				return wireTypeError(wireType, "AwayAtSender")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -1056,7 +1056,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Message", wireType)
+				return wireTypeError(wireType, "Message")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1088,7 +1088,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TypeName", wireType)
+				return wireTypeError(wireType, "TypeName")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1120,7 +1120,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Registered", wireType)
+				return wireTypeError(wireType, "Registered")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1152,7 +1152,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Payload", wireType)
+				return wireTypeError(wireType, "Payload")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -1188,7 +1188,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Causes", wireType)
+				return wireTypeError(wireType, "Causes")
 			}
 			m.Causes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -1207,7 +1207,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			}
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TypePath", wireType)
+				return wireTypeError(wireType, "TypePath")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1239,7 +1239,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Place", wireType)
+				return wireTypeError(wireType, "Place")
 			}
 			var v uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1260,7 +1260,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			m.Place = int64(v)
 		case 20:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Timeout", wireType)
+				return wireTypeError(wireType, "Timeout")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -1280,7 +1280,7 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 			m.Timeout = bool(v != 0)
 		case 21:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Matches", wireType)
+				return wireTypeError(wireType, "Matches")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1363,7 +1363,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Kind", wireType)
+				return wireTypeError(wireType, "Kind")
 			}
 			m.Kind = 0
 			for shift := uint(0); ; shift += 7 {
@@ -1382,7 +1382,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Message", wireType)
+				return wireTypeError(wireType, "Message")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1414,7 +1414,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Execution", wireType)
+				return wireTypeError(wireType, "Execution")
 			}
 			m.Execution = 0
 			for shift := uint(0); ; shift += 7 {
@@ -1433,7 +1433,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Function", wireType)
+				return wireTypeError(wireType, "Function")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1465,7 +1465,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field TaskId", wireType)
+				return wireTypeError(wireType, "TaskId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -1499,7 +1499,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Attempt", wireType)
+				return wireTypeError(wireType, "Attempt")
 			}
 			m.Attempt = 0
 			for shift := uint(0); ; shift += 7 {
@@ -1518,7 +1518,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Pid", wireType)
+				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
 			for shift := uint(0); ; shift += 7 {
@@ -1537,7 +1537,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Node", wireType)
+				return wireTypeError(wireType, "Node")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1569,7 +1569,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 9:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Stack", wireType)
+				return wireTypeError(wireType, "Stack")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1601,7 +1601,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 10:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Chain", wireType)
+				return wireTypeError(wireType, "Chain")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -1635,7 +1635,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 11:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Hint", wireType)
+				return wireTypeError(wireType, "Hint")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1667,7 +1667,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 12:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field CallSite", wireType)
+				return wireTypeError(wireType, "CallSite")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1699,7 +1699,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Cause", wireType)
+				return wireTypeError(wireType, "Cause")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -1735,7 +1735,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 14:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+				return wireTypeError(wireType, "Reason")
 			}
 			m.Reason = 0
 			for shift := uint(0); ; shift += 7 {
@@ -1754,7 +1754,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			}
 		case 15:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorId", wireType)
+				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -1788,7 +1788,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 16:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorClass", wireType)
+				return wireTypeError(wireType, "ActorClass")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1820,7 +1820,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 17:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ActorName", wireType)
+				return wireTypeError(wireType, "ActorName")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1852,7 +1852,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 18:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ObjectId", wireType)
+				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -1886,7 +1886,7 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 19:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Detail", wireType)
+				return wireTypeError(wireType, "Detail")
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1969,7 +1969,7 @@ func (m *Block) UnmarshalVTUnsafe(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Segment", wireType)
+				return wireTypeError(wireType, "Segment")
 			}
 			m.Segment = 0
 			for shift := uint(0); ; shift += 7 {
@@ -1988,7 +1988,7 @@ func (m *Block) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Offset", wireType)
+				return wireTypeError(wireType, "Offset")
 			}
 			m.Offset = 0
 			for shift := uint(0); ; shift += 7 {
@@ -2007,7 +2007,7 @@ func (m *Block) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 3:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Size", wireType)
+				return wireTypeError(wireType, "Size")
 			}
 			m.Size = 0
 			for shift := uint(0); ; shift += 7 {
@@ -2026,7 +2026,7 @@ func (m *Block) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field PreferCopy", wireType)
+				return wireTypeError(wireType, "PreferCopy")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -2097,7 +2097,7 @@ func (m *Value) UnmarshalVTUnsafe(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Format", wireType)
+				return wireTypeError(wireType, "Format")
 			}
 			m.Format = 0
 			for shift := uint(0); ; shift += 7 {
@@ -2116,7 +2116,7 @@ func (m *Value) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Meta", wireType)
+				return wireTypeError(wireType, "Meta")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -2147,7 +2147,7 @@ func (m *Value) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Buffers", wireType)
+				return wireTypeError(wireType, "Buffers")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -2178,7 +2178,7 @@ func (m *Value) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Refs", wireType)
+				return wireTypeError(wireType, "Refs")
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -2209,7 +2209,7 @@ func (m *Value) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 5:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Block", wireType)
+				return wireTypeError(wireType, "Block")
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -2245,7 +2245,7 @@ func (m *Value) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 6:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AwayBytes", wireType)
+				return wireTypeError(wireType, "AwayBytes")
 			}
 			m.AwayBytes = 0
 			for shift := uint(0); ; shift += 7 {
@@ -2264,7 +2264,7 @@ func (m *Value) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AwayStamp", wireType)
+				return wireTypeError(wireType, "AwayStamp")
 			}
 			m.AwayStamp = 0
 			for shift := uint(0); ; shift += 7 {
@@ -2283,7 +2283,7 @@ func (m *Value) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field AwayAtSender", wireType)
+				return wireTypeError(wireType, "AwayAtSender")
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -2328,4 +2328,9 @@ func (m *ErrorLink) UnmarshalVTUnsafe(dAtA []byte) error {
 }
 func (m *ErrorValue) UnmarshalVTUnsafe(dAtA []byte) error {
 	return m.UnmarshalVT(dAtA)
+}
+
+//go:noinline
+func wireTypeError(wireType int, field string) error {
+	return fmt.Errorf("proto: wrong wireType = %d for field %s", wireType, field)
 }
