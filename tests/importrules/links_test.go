@@ -14,7 +14,7 @@ import (
 )
 
 // upwardLinksMax is how many interfaces and functions wireUpward may set. Lower it when you remove a link.
-const upwardLinksMax = 40
+const upwardLinksMax = 39
 
 // unlinkedFields lists the interfaces and functions in components that lead neither to another component nor to Node.
 var unlinkedFields = []string{"cycleFinder.serve", "eventLoop.stop", "jobFollower.stopWatch", "peerLinks.channels", "workerTable.pool"}
