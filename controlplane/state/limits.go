@@ -22,7 +22,9 @@ const (
 	// MaxGroupBytes limits the placement groups that are not removed. Every node keeps a copy of their records. It is room for 200,000 small ones.
 	MaxGroupBytes = 64 << 20
 	// MaxRemovedGroups is how many of the most recently removed placement groups are kept, within MaxRemovedGroupBytes.
-	MaxRemovedGroups, MaxRemovedGroupBytes = 1000, 8 << 20
+	MaxRemovedGroups = 1000
+	// MaxRemovedGroupBytes limits the size of those groups.
+	MaxRemovedGroupBytes = 8 << 20
 	// MaxMessage is the longest text for people in bytes.
 	MaxMessage = 4 << 10
 	// MaxBatchBytes is the largest batch: below the 4 MiB that a gRPC server takes by default, and room for the largest value.

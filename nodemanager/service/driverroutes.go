@@ -93,14 +93,6 @@ func (dr *driverRoutes) stopWorkOf(j *job, lost *link, cause *mobulav1.ErrorValu
 	dr.loop.applyLifecycleEffects()
 }
 
-// linkToDriver returns the driver link while the driver runs on another node, and otherwise nil. The node of a driver that has exited may be gone.
-func (j *job) linkToDriver() *link {
-	if j.Driverless() {
-		return nil
-	}
-	return j.driverLink
-}
-
 // driverNode is the node of a job's driver. The zero value means that the job has no such node any more, or has never had a driver.
 type driverNode struct {
 	node     id.Node

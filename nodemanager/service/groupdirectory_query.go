@@ -97,7 +97,7 @@ func (gd *groupDirectory) flush(ctx context.Context, needed bool) error {
 func (gd *groupDirectory) remove(group [16]byte) func(context.Context) error {
 	p := gd.open(group)
 	needed := p == nil || p.info.GetName() != "" || p.detached && !p.isOnlyAt(gd.id)
-	waits := needed || gd.recorder.Available() && !(p.isOnlyAt(gd.id) && p.job.isAlone())
+	waits := needed || gd.recorder.Available() && (!p.isOnlyAt(gd.id) || !p.job.isAlone())
 	if p == nil {
 		gd.recordRemoval(group)
 		gd.endSearches(group)
@@ -125,12 +125,12 @@ func (gd *groupDirectory) describeOne(j *job, q *mobulav1.ListPlacementGroups, r
 		answer()
 		return nil
 	}
-	return func(ctx context.Context) (err error) {
+	return func(ctx context.Context) error {
 		if known {
 			ctx, cancel := context.WithTimeout(ctx, groupRecordWait)
 			defer cancel()
 			_, _ = gd.read(ctx, groupKey(group[:])) // After an error, the copy is used.
-		} else if err = gd.await(ctx, j, group, unrecordedQueryWait); err != nil {
+		} else if err := gd.await(ctx, j, group, unrecordedQueryWait); err != nil {
 			return err
 		}
 		gd.loop.locked(answer)

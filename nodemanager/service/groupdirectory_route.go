@@ -22,7 +22,10 @@ func (gd *groupDirectory) lookUp(t *template, group [16]byte) (p *placementGroup
 	}
 	gd.searches++
 	gd.loop.goBackground(func() {
-		for retry := backoff.New(recordRetry, recordRetryMax); gd.search(t, group) && retry.Wait(gd.ctx); {
+		for retry := backoff.New(recordRetry, recordRetryMax); gd.search(t, group); {
+			if !retry.Wait(gd.ctx) {
+				break
+			}
 		}
 		gd.loop.locked(func() { gd.searches-- })
 	})
