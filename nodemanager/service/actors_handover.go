@@ -112,7 +112,7 @@ func (ah *actorHandover) watch(l *link, hosted []*actor) {
 	for retry := backoff.New(recordRetryMax/4, recordRetryMax); len(hosted) > 0 && ah.ctx.Err() == nil; {
 		var change context.Context
 		ah.loop.locked(func() {
-			change, hosted = ah.settler.untilChange(), slices.DeleteFunc(hosted, func(a *actor) bool { return !a.isOwnedOver(l) })
+			change, hosted = ah.settler.untilChange(), slices.DeleteFunc(hosted, func(a *actor) bool { return !a.isOwnedOver(l) }) //nolint:fatcontext // It derives no context from the previous one.
 			if ah.peers.hasDied(l.ref()) {
 				for _, a := range hosted {
 					ah.own(a, true)

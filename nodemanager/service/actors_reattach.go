@@ -82,7 +82,7 @@ func (hf *hostFinder) follow(x *hostSearch) {
 		var change context.Context
 		hf.loop.locked(func() {
 			if !x.over && a.AwaitsHost() && !hf.loop.closing() {
-				change = hf.settler.untilChange()
+				change = hf.settler.untilChange() //nolint:fatcontext // It derives no context from the previous one.
 			}
 		})
 		if change == nil {

@@ -89,7 +89,7 @@ func (hk *holdKeeper) await(l *link) {
 	peer := l.ref()
 	for retry := backoff.New(recordRetry, recordRetryMax); hk.ctx.Err() == nil; {
 		var change context.Context
-		if hk.loop.locked(func() { change = hk.settler.untilChange() }); hk.peers.hasDied(peer) {
+		if hk.loop.locked(func() { change = hk.settler.untilChange() }); hk.peers.hasDied(peer) { //nolint:fatcontext // It derives no context from the previous one.
 			hk.settler.await(l)
 			return
 		}

@@ -164,7 +164,7 @@ func (hr *holdRenewer) run(peer peerref.Ref) {
 	for retry := backoff.New(recordRetry, recordRetryMax); ; {
 		var batch []*renewal
 		var change context.Context
-		hr.loop.locked(func() { change, batch = hr.settler.untilChange(), hr.take(peer) })
+		hr.loop.locked(func() { change, batch = hr.settler.untilChange(), hr.take(peer) }) //nolint:fatcontext // It derives no context from the previous one.
 		if len(batch) == 0 {
 			return
 		}

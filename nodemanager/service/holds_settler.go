@@ -157,7 +157,7 @@ func (ds *deathSettler) await(l *link) {
 		ds.loop.locked(func() {
 			settled, waited := ds.records[l.node] != 0 && ds.settled == ds.known, time.Since(began)
 			if !settled && waited < ds.limits.settle || ds.unfinished[l] != nil && waited < ds.limits.transfer {
-				change = ds.untilChange()
+				change = ds.untilChange() //nolint:fatcontext // It derives no context from the previous one.
 			}
 			if !settled && ds.handled == ds.known {
 				ds.status.signalHeartbeat()

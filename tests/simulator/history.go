@@ -211,11 +211,6 @@ type link struct {
 	broken bool // a reset or a timeout has closed it
 }
 
-// mentions reports whether any frame has named an object, a task, an actor or a group of some work.
-func (l *link) mentions(x *work) bool {
-	return bytes.Contains(l.sent[0], x.id[:]) || bytes.Contains(l.sent[1], x.id[:])
-}
-
 // hop is a Submit frame between two nodes.
 type hop struct {
 	link     *link
