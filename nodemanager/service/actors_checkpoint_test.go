@@ -53,7 +53,7 @@ func TestAnActorResumesFromItsLastCheckpoint(t *testing.T) {
 		}
 		return ""
 	})
-	there.cut()
+	there.loseJobs()
 	here.alone()
 	far = there.worker()
 	if got := far.resumes(actor); got != "three" {

@@ -31,7 +31,10 @@ func (w *world) playNode(node id.Node, epoch uint64) *playedNode {
 			return near, nil
 		},
 		Serve: func(ch *channel.Channel) {
-			p.accepted <- ch
+			select {
+			case p.accepted <- ch:
+			case <-w.t.Context().Done():
+			}
 			<-w.t.Context().Done()
 		},
 	})

@@ -56,10 +56,11 @@ func TestALinkWaitsForItsPredecessorAndNotForOtherJobs(t *testing.T) {
 	w.awaitLinks(job, 1)
 
 	go func() {
-		for nc := copying; t.Context().Err() == nil; {
+		for nc := io.Closer(copying); t.Context().Err() == nil; {
 			_ = nc.Close() // The copy fails.
 			select {
 			case nc = <-network.accepted:
+			case nc = <-other.accepted: // The node's new link to the driver may use the peer's connection.
 			case <-t.Context().Done():
 			}
 		}

@@ -48,7 +48,7 @@ func TestTheExplanationOfALostResultFollowsItsReconstruction(t *testing.T) {
 	far := there.worker()
 	far.send(&mobulav1.Done{Handle: far.executes(c).GetHandle(), RunNs: 1, Results: [][]byte{stored(far.room(1<<20), 0)}})
 	d.result(c, 0)
-	there.cut()
+	there.loseJobs()
 	there.worker().executes(c)
 	here.locked(func(n *Node) {
 		o := n.dir.Lookup(c.object(0))
@@ -70,7 +70,7 @@ func TestLostItemsWaitForTheNextRunOfTheirStream(t *testing.T) {
 	far.send(&mobulav1.Yield{Handle: e.GetHandle(), Index: 2, Value: stored(g, 4096)})
 	d.result(c, 1)
 	d.result(c, 2)
-	there.cut()
+	there.loseJobs()
 	far = there.worker()
 	e = far.executes(c)
 	d.get(c.object(1))

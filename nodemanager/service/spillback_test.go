@@ -193,7 +193,7 @@ func TestATaskOnALostNodeIsRetried(t *testing.T) {
 	there.worker().executes(second)
 	here.knows()
 	there.knows()
-	there.cut()
+	there.loseJobs()
 	near.done(running, "first")
 	if got := d.result(first, 0); got != "first" {
 		t.Errorf("result is %q", got)
@@ -469,7 +469,7 @@ func TestAnActorOnALostNodeIsRestarted(t *testing.T) {
 		}
 		return ""
 	})
-	there.cut()
+	there.loseJobs()
 	here.alone() // otherwise the call, which has no retries, may be sent to the lost node
 	called := d.submit(d.template(aMethod), on(actor))
 	far = there.worker()
@@ -495,6 +495,27 @@ func (w *world) cut() {
 				s.conn.Fail(wire.ErrClosed)
 			}
 		}
+	})
+}
+
+// loseJobs closes the links of a node, and stops the other nodes until this node has ended its jobs. It ends them because its fake control plane
+// has no record of them. Otherwise a new link could bring work that would end with the job.
+func (w *world) loseJobs() {
+	w.t.Helper()
+	for _, other := range w.otherNodes() {
+		other.loop.mu.Lock()
+		defer other.loop.mu.Unlock() //nolint:gocritic,revive // All stay locked until the function returns.
+	}
+	w.cut()
+	wait.UntilMet(w.t, func() (why string) {
+		w.locked(func(n *Node) {
+			for _, j := range n.jobs.all() {
+				if !j.Ended() {
+					why = "a job has not ended"
+				}
+			}
+		})
+		return why
 	})
 }
 
@@ -528,7 +549,7 @@ func TestLostResultsAreReconstructed(t *testing.T) {
 	p.d.result(second, 0)
 	p.d.release(argument, first.object(0)) // the lineage of the second task still holds them
 	p.here.knows()
-	p.there.cut()
+	p.there.loseJobs()
 	p.here.alone() // otherwise the second task may start before the first result is known to be lost
 	p.d.get(second.object(0))
 	p.near.done(p.running, "busy")

@@ -471,7 +471,7 @@ func TestAStreamWithBackpressureResumesAfterItsNodeIsLost(t *testing.T) {
 				expectRead(far, index)
 			}
 			repeat := func() {
-				there.cut()
+				there.loseJobs()
 				start()
 				for index := uint32(1); index <= 2; index++ {
 					far.yield(e, index, "later run")

@@ -35,7 +35,7 @@ func TestTheOwnerCountsTheRetriesOfAPeer(t *testing.T) {
 			c := d.submit(d.template(aFunction, only("far"), maxRetries(1), options(func(o *mobulav1.Options) { o.RetryExceptions, o.RetryDelayNs = true, new(int64(0)) })))
 			far := there.worker()
 			failOnce(there, far, far.executesAttempt(c, 1)).executesAttempt(c, 2)
-			there.cut()
+			there.loseJobs()
 			if e := d.failure(c, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST); !strings.Contains(e.GetHint(), "tried 2 times") {
 				t.Errorf("the hint is %q", e.GetHint())
 			}
@@ -49,7 +49,7 @@ func TestAPeerGetsOnlyTheRetriesThatAreLeft(t *testing.T) {
 	d := here.driver()
 	c := d.submit(d.template(aFunction, only("far"), maxRetries(1)))
 	there.worker().executesAttempt(c, 1)
-	there.cut()
+	there.loseJobs()
 	here.alone()
 	far := there.worker()
 	far.executesAttempt(c, 2)
