@@ -11,7 +11,7 @@ from random_programs.rounds import run_round
 from random_programs.steps import HOME, SERVERS, SLOTS
 from support.hosts import unavailable
 
-_SEEDS = (12, 3)
+_SEEDS = (10, 3)
 
 
 @pytest.mark.check

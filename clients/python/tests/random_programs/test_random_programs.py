@@ -20,7 +20,7 @@ from random_programs.sequential import evaluate
 from random_programs.steps import HOME, SLOTS, Step
 
 _ONE_SERVER = (SERVERS[0], HOME, *SLOTS)
-_CHECKED_SEEDS = (1, 2, 3)
+_CHECKED_SEEDS = (1, 2, 7)
 """The seeds that ``make check`` runs, as one job."""
 
 pytestmark = [pytest.mark.short_lease, pytest.mark.timeout(1200, method="thread")]  # A round uses the alarm signal itself.
