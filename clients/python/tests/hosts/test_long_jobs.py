@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import random
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -15,6 +16,7 @@ from support.hosts import Host, Hosts
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 _FLAGS = "--detach --cpus 1 --gpus 0 --store-bytes 256MiB"
+_BEYOND_A_LINK_S = 30  # A link that carries no packets has closed by then.
 _ON_A_MEMBER = """--entrypoint-resources '{"member": 1}'"""
 
 
@@ -131,9 +133,9 @@ def test_two_attempts_never_run_at_once(hosts, seed, flags):
         return found
 
     if flags:
-        with separated(*await_start()):
-            attempt += 1
-            await_attempt(cluster, attempt)
+        with separated(*await_start()):  # Both nodes keep their leases, so the attempt continues.
+            time.sleep(_BEYOND_A_LINK_S)
+        assert cluster.details()["attempt"] == attempt
     for role, fault in faults:
         print(f"In attempt {attempt}, the {role} loses its {fault}.")
         owner, runner = await_start()
