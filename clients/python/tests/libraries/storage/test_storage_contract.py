@@ -256,7 +256,7 @@ def test_a_read_of_2000_listed_objects_starts_soon(bucket):
     pq.write_table(pa.table({"id": [1]}), file := io.BytesIO())
     keys = [f"table/{number}.parquet" for number in range(2000)]
     at_once(lambda key: bucket.put(key, file.getvalue()), keys)
-    for read, requests_per_file in (data.read_binary_files, 0), (data.read_parquet, 2):  # Parquet's reader fetches every footer first.
+    for read, requests_per_file in (data.read_binary_files, 0), (data.read_parquet, 1):  # Parquet's reader fetches every footer first.
         bucket.proxy.configure(delay_s=0.03)
         began, cpu = time.monotonic(), time.process_time()
         rows = read([bucket.path(key) for key in keys])

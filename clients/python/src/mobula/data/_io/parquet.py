@@ -20,6 +20,9 @@ from mobula.data._io.files import Files, reading, with_constants
 from mobula.data._io.paths import File
 from mobula.data._lazy import np, pa
 
+_SIZE_NEEDS_A_REQUEST = ("abfs", "gcs", "s3")
+"""These file systems of Arrow ask for the size of a file when they open it."""
+
 
 class _Footer(NamedTuple):
     schema: pa.Schema
@@ -31,6 +34,12 @@ def _read_footer(file: File) -> tuple[pa.Schema, Any]:
     import pyarrow.parquet as pq
 
     def attempt() -> tuple[pa.Schema, Any]:
+        if file.store.filesystem.type_name in _SIZE_NEEDS_A_REQUEST:
+            from pyarrow.dataset import ParquetFileFormat
+
+            # Only a fragment accepts the size that the listing has returned. The schema must come from the reader that reads the rows.
+            metadata = ParquetFileFormat().make_fragment(file.path, file.store.filesystem, file_size=file.size).metadata
+            return pq.ParquetFile(pa.BufferReader(b""), metadata=metadata).schema_arrow, metadata
         with file.store.open_once(file.path_here(), seekable=True) as stream:
             reader = pq.ParquetFile(stream)
             return reader.schema_arrow, reader.metadata
