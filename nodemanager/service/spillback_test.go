@@ -504,7 +504,7 @@ func (w *world) loseJobs() {
 	w.t.Helper()
 	for _, other := range w.otherNodes() {
 		other.loop.mu.Lock()
-		defer other.loop.mu.Unlock() //nolint:gocritic,revive // All stay locked until the function returns.
+		defer other.loop.mu.Unlock() //nolint:gocritic // All stay locked until the function returns.
 	}
 	w.cut()
 	wait.UntilMet(w.t, func() (why string) {
