@@ -46,7 +46,7 @@ func (r *rig) namedGroup() []byte {
 	return r.get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS, Namespace: "ns", Name: "name"}).GetGroup().GetGroupId()
 }
 
-// reopen replaces the state by its snapshot, whose indexes are built anew.
+// reopen replaces the state by its snapshot, whose indexes are rebuilt.
 func (r *rig) reopen() {
 	r.t.Helper()
 	var snapshot bytes.Buffer
