@@ -51,6 +51,9 @@ func (s *State) createActor(c *mobulav1.CreateActor) *mobulav1.CommandResult {
 	}
 	s.putActor(actor)
 	if c.GetName() != "" {
+		if former, _ := s.holder(c.GetNamespace(), c.GetName()); former.GetWaiting() {
+			s.affectedActors = append(s.affectedActors, string(former.GetActorId()))
+		}
 		s.put(&mobulav1.Record{Kind: &mobulav1.Record_Name{
 			Name: &mobulav1.NameRecord{Namespace: c.GetNamespace(), Name: c.GetName(), ActorId: c.GetActorId()},
 		}})
@@ -169,25 +172,21 @@ func (s *State) transferActor(c *mobulav1.InheritActor) *mobulav1.CommandResult 
 	if refused != nil {
 		return refused
 	}
-	name, _ := s.names.get(pair(actor.GetNamespace(), actor.GetName()))
-	cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: epochText(actor.GetNode()) + " was lost", Node: actor.GetNode()}
-	// The node's record may describe a later epoch by now, so only the cause that endEpoch gave the actor says how the node stopped.
-	if orderly := epochText(actor.GetNode()) + shutDown; c.GetSpareShutdown() && strings.HasPrefix(actor.GetCause().GetMessage(), orderly) {
-		cause.Kind, cause.Message = mobulav1.CauseKind_CAUSE_KIND_DRAINED, orderly
-	}
+	cause := lossOf(actor, c.GetSpareShutdown())
 	lost := actor.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD
 	switch from := string(c.GetFrom()); {
-	case actor.GetDetached() && (!lost || len(c.GetJobId()) != idSize), s.knowsClaims() && !lost,
+	case actor.GetDetached() && durableOf(s).knowsWaiting() && !actor.GetWaiting(),
+		actor.GetDetached() && !durableOf(s).knowsWaiting() && (!lost || len(c.GetJobId()) != idSize), s.knowsClaims() && !lost,
 		!s.knowsClaims() && !actor.GetDetached() && string(actor.GetHome().GetNodeId()) != from, string(actor.GetNode().GetNodeId()) != from:
 		return refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "actor %x belongs to another node, or runs on another node", c.GetActorId())
 	case !mayRestart(actor, cause.GetKind()):
 		return about(refuse(mobulav1.ResultCode_RESULT_CODE_ENDED, "actor %x has no restarts left", c.GetActorId()), actor)
-	case actor.GetName() != "" && string(name.GetActorId()) != string(c.GetActorId()):
+	case !s.hasItsName(actor):
 		return about(refuse(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, "actor %x has lost its name %q", c.GetActorId(), actor.GetName()), actor)
 	}
-	actor = proto.CloneOf(actor)
+	actor = withoutOffer(actor)
 	actor.Home, actor.EndedUnixNs, actor.EndedRevision = newOwner.GetRef(), 0, 0
-	if actor.GetDetached() {
+	if actor.GetDetached() && !durableOf(s).knowsWaiting() {
 		actor.JobId = c.GetJobId()
 	}
 	actor = s.restartActor(actor, cause, newOwner.GetRef())
@@ -198,8 +197,28 @@ func (s *State) transferActor(c *mobulav1.InheritActor) *mobulav1.CommandResult 
 	return r
 }
 
-// endActor asks the actor's node to kill the current incarnation.
+// lossOf returns the cause of the restart of an actor that was lost with its node. If spareShutdown is set, an orderly shutdown counts as a drain.
+func lossOf(a *mobulav1.ActorRecord, spareShutdown bool) *mobulav1.Cause {
+	// The node's record may describe a later epoch by now, so only the cause that endEpoch gave the actor says how the node stopped.
+	if orderly := epochText(a.GetNode()) + shutDown; spareShutdown && strings.HasPrefix(a.GetCause().GetMessage(), orderly) {
+		return &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_DRAINED, Message: orderly, Node: a.GetNode()}
+	}
+	return &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: epochText(a.GetNode()) + " was lost", Node: a.GetNode()}
+}
+
+// hasItsName reports whether an actor has no name, or its name still refers to it.
+func (t *tables) hasItsName(a *mobulav1.ActorRecord) bool {
+	name, _ := t.names.get(pair(a.GetNamespace(), a.GetName()))
+	return a.GetName() == "" || string(name.GetActorId()) == string(a.GetActorId())
+}
+
+// endActor asks the actor's node to kill the current incarnation. A waiting actor has no incarnation, so only a final kill concerns it.
 func (s *State) endActor(c *mobulav1.EndActor) *mobulav1.CommandResult {
+	killed := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_KILLED, Message: c.GetReason()}
+	if waiting, _ := s.actors.get(string(c.GetActorId())); waiting.GetWaiting() && c.GetNoRestart() {
+		s.releaseName(waiting)
+		return about(ok(), s.finalizeActor(waiting, killed))
+	}
 	actor, refused := s.alive(c.GetActorId())
 	if refused != nil {
 		return refused
@@ -211,7 +230,7 @@ func (s *State) endActor(c *mobulav1.EndActor) *mobulav1.CommandResult {
 		ActorId: actor.GetActorId(), Incarnation: actor.GetIncarnation(), Reason: c.GetReason(),
 	}}})
 	if c.GetNoRestart() {
-		actor = s.finalizeActor(actor, &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_KILLED, Message: c.GetReason()})
+		actor = s.finalizeActor(actor, killed)
 		s.releaseName(actor)
 	}
 	return about(ok(), actor)
@@ -219,11 +238,20 @@ func (s *State) endActor(c *mobulav1.EndActor) *mobulav1.CommandResult {
 
 // finalizeActor marks an actor permanently dead and returns its last record. The caller decides whether to release its name.
 func (s *State) finalizeActor(a *mobulav1.ActorRecord, cause *mobulav1.Cause) *mobulav1.ActorRecord {
-	next := proto.CloneOf(a)
-	next.Status, next.Cause = mobulav1.ActorStatus_ACTOR_STATUS_DEAD, cause
-	next.EndedUnixNs, next.EndedRevision = s.now, s.advance()
-	next.Spec = nil // Nothing creates it again.
+	next := afterDeath(a, cause, s.now, s.advance())
 	s.putActor(next)
+	if a.GetDetached() && durableOf(s).knowsWaiting() {
+		durableOf(s).deleteSpec(a.GetActorId())
+	}
+	return next
+}
+
+// afterDeath returns the record of an actor after its death.
+func afterDeath(a *mobulav1.ActorRecord, cause *mobulav1.Cause, now int64, revision uint64) *mobulav1.ActorRecord {
+	next := withoutOffer(a)
+	next.Status, next.Cause = mobulav1.ActorStatus_ACTOR_STATUS_DEAD, cause
+	next.EndedUnixNs, next.EndedRevision = now, revision
+	next.Spec = nil // Nothing creates it again.
 	return next
 }
 
@@ -296,5 +324,6 @@ func (s *State) putActor(a *mobulav1.ActorRecord) {
 	s.put(&mobulav1.Record{Kind: &mobulav1.Record_Actor{Actor: a}})
 	if a.GetDetached() && s.keepsJobsOpen() {
 		s.affectedJobs = append(s.affectedJobs, string(a.GetJobId()))
+		s.affectedActors = append(s.affectedActors, string(a.GetActorId()))
 	}
 }

@@ -15,6 +15,9 @@ func (s *State) claimActor(c *mobulav1.ClaimActor) *mobulav1.CommandResult {
 	if refused != nil {
 		return refused
 	}
+	if c.GetKind() == mobulav1.ClaimActor_KIND_DECLINE {
+		return durableOf(s).declineActor(c.GetActorId(), node.GetRef())
+	}
 	actor, refused := s.alive(c.GetActorId())
 	if refused == nil && c.GetKind() == mobulav1.ClaimActor_KIND_HOST {
 		actor, refused = s.incarnation(c.GetActorId(), c.GetIncarnation())
@@ -39,7 +42,7 @@ func (s *State) claimActor(c *mobulav1.ClaimActor) *mobulav1.CommandResult {
 		return about(refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "actor %x belongs to another node, or runs on another node", c.GetActorId()), actor)
 	case ownerIsGone != nil:
 		lost := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: epochText(actor.GetHome()) + " was lost", Node: actor.GetHome()}
-		return about(ok(), s.finalizeActor(actor, lost))
+		return about(ok(), durableOf(s).loseActor(actor, lost))
 	default:
 		next.Node = actor.GetHome()
 	}

@@ -63,7 +63,7 @@ func (s *State) endJob(job *mobulav1.JobRecord, status mobulav1.JobStatus, cause
 // keepsJobsOpen reports whether the rules of the entry know open jobs.
 func (s *State) keepsJobsOpen() bool { return s.version == 0 || s.version >= 3 }
 
-// hasDetached reports whether a job has a live detached actor. Shard 0 has all of those.
+// hasDetached reports whether a job has a detached actor that is alive or waiting. Shard 0 has all of those.
 func (s *State) hasDetached(job string) bool { return len(s.detachedByJob.keys(job, 1)) > 0 }
 
 // openOrCloseJobs makes each ended job that the command has affected open if it has a detached actor, and closed otherwise. It runs after the

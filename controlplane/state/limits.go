@@ -56,7 +56,8 @@ const (
 //   - Version 4 adds the records of placement groups, and converts the keys that have held detached groups and the names of groups.
 //     It adds ClaimActor. An actor is inherited only once it is recorded as lost, and the loss of a node that has not started an actor uses no
 //     restart.
-const EntryVersion = 4
+//   - Version 5 lets a lost durable actor wait in its job, offers it to the nodes, and deletes the spec of any other dead actor.
+const EntryVersion = 5
 
 // idSize is the length of node, job, actor, task, worker and client ids.
 const idSize = 16

@@ -45,6 +45,7 @@ func (s *State) registerNode(c *mobulav1.RegisterNode) *mobulav1.CommandResult {
 	}
 	s.putNode(next)
 	s.adoptGroups(ref)
+	durableOf(s).onNodeRegistered()
 	r := ok()
 	r.Epoch = ref.GetEpoch()
 	return r
@@ -121,7 +122,7 @@ func (s *State) endEpoch(node *mobulav1.NodeRecord, kind mobulav1.CauseKind, why
 		case owned && mayRestart(actor, restartCause.GetKind()):
 			s.restartActor(actor, restartCause, owner.GetRef())
 		default:
-			s.finalizeActor(actor, cause)
+			durableOf(s).loseActor(actor, cause)
 		}
 	}
 	if s.slots.Has(clusterSlot) { // Other shards are told of each job that ends.
@@ -131,6 +132,7 @@ func (s *State) endEpoch(node *mobulav1.NodeRecord, kind mobulav1.CauseKind, why
 		}
 	}
 	s.leaveGroups(ref)
+	durableOf(s).onNodeLost()
 	s.dropEffects(string(ref.GetNodeId()))
 }
 

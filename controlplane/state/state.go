@@ -55,7 +55,8 @@ type State struct {
 	changes []Change
 	effects bool
 
-	affectedJobs []string // The jobs whose detached actors the command has changed.
+	affectedJobs   []string // The jobs whose detached actors the command has changed.
+	affectedActors []string // The detached actors that may have begun or ceased to wait, or may need another offer.
 }
 
 // tables is all that is in a snapshot and in the hash.
@@ -181,6 +182,7 @@ func (s *State) applyCommand(c *mobulav1.Command) *mobulav1.CommandResult {
 		result = refuse(mobulav1.ResultCode_RESULT_CODE_INVALID_ARGUMENT, "%v", err)
 	} else if result = s.refuseDeadSender(c); result == nil {
 		result = s.dispatch(c)
+		durableOf(s).reviewActors()
 		s.openOrCloseJobs()
 		if s.slots != (Slots{}) { // A shard that is adopting has not got its limits yet.
 			s.prune()

@@ -12,14 +12,15 @@ import (
 // have an index, so the two agree.
 type indexes struct {
 	liveActorsByJob  tree[struct{}] // job, actor
-	detachedByJob    tree[struct{}] // job, live detached actor
+	detachedByJob    tree[struct{}] // job, detached actor that is alive or waiting
+	waitingActors    tree[struct{}] // actor
 	liveActorsByNode tree[struct{}] // node epoch, actor
 	liveJobsByNode   tree[struct{}] // node epoch, job
 	lineageByJob     tree[struct{}] // job, task
 	idleClients      tree[struct{}] // last batch, client
 	deadNodes        tree[struct{}] // revision of the end, node
 	endedJobs        tree[struct{}] // revision of the end, job that is not open
-	deadActors       tree[struct{}] // revision of the end, actor
+	deadActors       tree[struct{}] // revision of the end, actor that is not waiting
 	keyBytes         uint64
 	lineageBytes     uint64
 
@@ -91,6 +92,11 @@ func (s *State) setJob(r *mobulav1.JobRecord) {
 
 func (s *State) indexActor(r *mobulav1.ActorRecord, in bool) {
 	id := string(r.GetActorId())
+	if r.GetWaiting() {
+		index(&s.waitingActors, id, in)
+		index(&s.detachedByJob, string(r.GetJobId())+id, in)
+		return
+	}
 	if r.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
 		index(&s.deadActors, ordinal(r.GetEndedRevision())+id, in)
 		return

@@ -42,8 +42,6 @@ type Event uint8
 const (
 	// OwnerLost: the link to the object's owner has closed, and that node may have written lineage records.
 	OwnerLost Event = iota
-	// DetachedOwnerLost is OwnerLost for the handle of a detached actor that was found by its name.
-	DetachedOwnerLost
 	// Stop: a client has cancelled the task of the pending object, or has killed the actor without a restart.
 	Stop
 	// CopyFound: another node has reported that the object's bytes are in its object store.
@@ -52,7 +50,7 @@ const (
 	ActorFound
 	// RecordsLoaded: a transfer has loaded the records, or has given up on them, and begins the replay.
 	RecordsLoaded
-	// TransferEnded: the replay, or the search for a detached actor, is over.
+	// TransferEnded: the replay or the renewal is over.
 	TransferEnded
 
 	// Grant: the control plane has granted a claim.
@@ -75,8 +73,6 @@ const (
 	None
 	// LoadRecord: add the object to the transfer, which loads its lineage record.
 	LoadRecord
-	// Reresolve: look the actor up by its name, until it is found on another node.
-	Reresolve
 	// UseCopy: pull the bytes from the node that has reported them.
 	UseCopy
 	// KillActor: kill the actor on the node where it was found.
@@ -103,58 +99,52 @@ type transition struct {
 // TransferEnded once.
 var transitions = [stateCount][eventCount]transition{
 	Borrowed: {
-		OwnerLost:         {AwaitingOwner, LoadRecord},
-		DetachedOwnerLost: {AwaitingOwner, Reresolve},
-		Stop:              {Stopped, None},
-		CopyFound:         {Borrowed, None},
-		ActorFound:        {Borrowed, None},
-		RecordsLoaded:     {Borrowed, None},
-		TransferEnded:     {Borrowed, None},
+		OwnerLost:     {AwaitingOwner, LoadRecord},
+		Stop:          {Stopped, None},
+		CopyFound:     {Borrowed, None},
+		ActorFound:    {Borrowed, None},
+		RecordsLoaded: {Borrowed, None},
+		TransferEnded: {Borrowed, None},
 	},
 	AwaitingOwner: {
-		OwnerLost:         {AwaitingOwner, LoadRecord},
-		DetachedOwnerLost: {AwaitingOwner, Reresolve},
-		Stop:              {StoppedAwaitingOwner, None},
-		CopyFound:         {Borrowed, UseCopy},
-		ActorFound:        {Borrowed, None},
-		RecordsLoaded:     {AwaitingOwner, None},
-		TransferEnded:     {Lost, Fail},
+		OwnerLost:     {AwaitingOwner, LoadRecord},
+		Stop:          {StoppedAwaitingOwner, None},
+		CopyFound:     {Borrowed, UseCopy},
+		ActorFound:    {Borrowed, None},
+		RecordsLoaded: {AwaitingOwner, None},
+		TransferEnded: {Lost, Fail},
 	},
 	Lost: {
-		OwnerLost:         {AwaitingOwner, LoadRecord},
-		DetachedOwnerLost: {AwaitingOwner, Reresolve},
-		Stop:              {StoppedLost, None},
-		CopyFound:         {Lost, None},
-		ActorFound:        {Borrowed, None},
-		RecordsLoaded:     {Lost, None},
-		TransferEnded:     {Lost, None},
+		OwnerLost:     {AwaitingOwner, LoadRecord},
+		Stop:          {StoppedLost, None},
+		CopyFound:     {Lost, None},
+		ActorFound:    {Borrowed, None},
+		RecordsLoaded: {Lost, None},
+		TransferEnded: {Lost, None},
 	},
 	Stopped: {
-		OwnerLost:         {StoppedAwaitingOwner, LoadRecord},
-		DetachedOwnerLost: {StoppedAwaitingOwner, Reresolve},
-		Stop:              {Stopped, None},
-		CopyFound:         {Stopped, None},
-		ActorFound:        {Stopped, KillActor},
-		RecordsLoaded:     {Stopped, DiscardRecord},
-		TransferEnded:     {Stopped, None},
+		OwnerLost:     {StoppedAwaitingOwner, LoadRecord},
+		Stop:          {Stopped, None},
+		CopyFound:     {Stopped, None},
+		ActorFound:    {Stopped, KillActor},
+		RecordsLoaded: {Stopped, DiscardRecord},
+		TransferEnded: {Stopped, None},
 	},
 	StoppedAwaitingOwner: {
-		OwnerLost:         {StoppedAwaitingOwner, LoadRecord},
-		DetachedOwnerLost: {StoppedAwaitingOwner, Reresolve},
-		Stop:              {StoppedAwaitingOwner, None},
-		CopyFound:         {Stopped, UseCopy},
-		ActorFound:        {Stopped, KillActor},
-		RecordsLoaded:     {StoppedAwaitingOwner, DiscardRecord},
-		TransferEnded:     {StoppedLost, Fail},
+		OwnerLost:     {StoppedAwaitingOwner, LoadRecord},
+		Stop:          {StoppedAwaitingOwner, None},
+		CopyFound:     {Stopped, UseCopy},
+		ActorFound:    {Stopped, KillActor},
+		RecordsLoaded: {StoppedAwaitingOwner, DiscardRecord},
+		TransferEnded: {StoppedLost, Fail},
 	},
 	StoppedLost: {
-		OwnerLost:         {StoppedAwaitingOwner, LoadRecord},
-		DetachedOwnerLost: {StoppedAwaitingOwner, Reresolve},
-		Stop:              {StoppedLost, None},
-		CopyFound:         {StoppedLost, None},
-		ActorFound:        {Stopped, KillActor},
-		RecordsLoaded:     {StoppedLost, DiscardRecord},
-		TransferEnded:     {StoppedLost, None},
+		OwnerLost:     {StoppedAwaitingOwner, LoadRecord},
+		Stop:          {StoppedLost, None},
+		CopyFound:     {StoppedLost, None},
+		ActorFound:    {Stopped, KillActor},
+		RecordsLoaded: {StoppedLost, DiscardRecord},
+		TransferEnded: {StoppedLost, None},
 	},
 
 	Claimed: {
@@ -205,7 +195,7 @@ func (s State) String() string {
 // String returns the name of the constant.
 func (e Event) String() string {
 	return [eventCount]string{
-		"OwnerLost", "DetachedOwnerLost", "Stop", "CopyFound", "ActorFound", "RecordsLoaded", "TransferEnded", "Grant", "Refuse", "Restart",
+		"OwnerLost", "Stop", "CopyFound", "ActorFound", "RecordsLoaded", "TransferEnded", "Grant", "Refuse", "Restart",
 	}[e]
 }
 
@@ -221,7 +211,7 @@ type Object struct {
 // changes its state.
 func (o *Object) Apply(e Event) Action {
 	switch {
-	case e == OwnerLost || e == DetachedOwnerLost:
+	case e == OwnerLost:
 		o.transfers++
 	case e == TransferEnded && o.transfers > 1:
 		o.transfers--

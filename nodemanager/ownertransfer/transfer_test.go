@@ -141,7 +141,7 @@ func (s *simulation) createObjects() Loaded {
 
 // interfere applies events that clients, other nodes, other transfers and the control plane may cause at any time.
 func (s *simulation) interfere() {
-	events := []Event{OwnerLost, DetachedOwnerLost, Stop, CopyFound, ActorFound, RecordsLoaded, TransferEnded}
+	events := []Event{OwnerLost, Stop, CopyFound, ActorFound, RecordsLoaded, TransferEnded}
 	for range s.rand.IntN(30) {
 		o := s.objects[s.rand.IntN(len(s.objects))]
 		if o.claim != nil && !o.answered && s.rand.IntN(2) == 0 {
@@ -158,8 +158,6 @@ func (s *simulation) apply(o *modelObject, e Event) {
 	switch {
 	case e == OwnerLost:
 		want, o.ownerLost, o.linked, o.transfers = LoadRecord, true, false, o.transfers+1
-	case e == DetachedOwnerLost:
-		want, o.ownerLost, o.linked, o.transfers = Reresolve, true, false, o.transfers+1
 	case e == Stop:
 		o.stopped = true
 	case e == CopyFound && o.ownerLost:

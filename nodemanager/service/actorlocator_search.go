@@ -10,9 +10,11 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/nodemanager/errorreason"
 )
+
+// restartTimeout is how long calls wait for another node to restart an actor that is recorded as lost.
+const restartTimeout = 20 * time.Second
 
 // actorSearch is the search for one actor on behalf of one job.
 type actorSearch struct {
@@ -40,7 +42,6 @@ type clue struct {
 
 	fromRecord bool
 	record     *mobulav1.ActorRecord
-	durable    bool // any node may restart the actor
 }
 
 // searchRound is the state of one round of a search.
@@ -56,7 +57,7 @@ type searchRound struct {
 func (al *actorLocator) newSearch(j *job, aid id.Actor) *actorSearch {
 	return &actorSearch{
 		shared: al.shared, loop: al.loop, peers: al.peers, locator: al,
-		job: j, actor: aid, pause: backoff.New(nameRetry, 2*reresolvePause), began: time.Now(),
+		job: j, actor: aid, pause: backoff.New(nameRetry, 2*lookupPause), began: time.Now(),
 	}
 }
 
@@ -179,12 +180,7 @@ func (s *actorSearch) askNode(ctx context.Context, r *searchRound, nodeID []byte
 // readRecord reads the record of an actor.
 func (s *actorSearch) readRecord(ctx context.Context, aid id.Actor) clue {
 	found, err := readRecord(ctx, s.shared, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]})
-	c := clue{fromRecord: true, record: found.GetActor(), err: err}
-	if c.record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD && c.record.GetDetached() {
-		spec, err := readKey(ctx, s.shared, keyspace.DurableActors, aid.String())
-		c.durable, c.err = spec != nil, err
-	}
-	return c
+	return clue{fromRecord: true, record: found.GetActor(), err: err}
 }
 
 // conclude judges a round in which no node has taken the calls. A record that is dead because a node was lost is not final at once:
@@ -203,7 +199,7 @@ func (s *actorSearch) conclude(r *searchRound) located {
 		if settled && time.Since(s.deadSince) >= recordGrace {
 			return located{death: cmp.Or(s.stopped, unknownActor(s.actor))}
 		}
-	case r.record.record.GetMaxRestarts() == 0, settled && !r.record.durable, time.Since(s.deadSince) > reresolveTimeout+s.cfg.ExtraLease && !r.pending:
+	case r.record.record.GetMaxRestarts() == 0, settled && !r.record.record.GetWaiting(), time.Since(s.deadSince) > restartTimeout+s.cfg.ExtraLease && !r.pending:
 		return located{death: s.recordedDeath(r.record.record)}
 	}
 	if !overdue {

@@ -109,18 +109,17 @@ func (a *actor) isOwnedOver(l *link) bool {
 
 // watch returns when no actor belongs to a closed link any more.
 func (ah *actorHandover) watch(l *link, hosted []*actor) {
-	for retry := backoff.New(recordRetryMax/4, recordRetryMax); len(hosted) > 0 && ah.ctx.Err() == nil; {
-		var change context.Context
+	ah.settler.repeat(backoff.New(recordRetryMax/4, recordRetryMax), func(context.Context) bool {
 		ah.loop.locked(func() {
-			change, hosted = ah.settler.untilChange(), slices.DeleteFunc(hosted, func(a *actor) bool { return !a.isOwnedOver(l) }) //nolint:fatcontext // It derives no context from the previous one.
+			hosted = slices.DeleteFunc(hosted, func(a *actor) bool { return !a.isOwnedOver(l) })
 			if ah.peers.hasDied(l.ref()) {
 				for _, a := range hosted {
 					ah.own(a, true)
 				}
 			}
 		})
-		sleep(change, retry.Next())
-	}
+		return len(hosted) == 0
+	})
 }
 
 // onReleased makes this node the owner of an actor that lives on although its owner has released the handle.

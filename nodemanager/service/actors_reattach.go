@@ -78,15 +78,9 @@ func (hf *hostFinder) linkEnded(l *link, cause *mobulav1.ErrorValue) {
 func (hf *hostFinder) follow(x *hostSearch) {
 	defer hf.loop.locked(func() { hf.settler.end(x.lost) })
 	a, reached := x.actor, time.Now()
-	for retry := backoff.New(recordRetry, recordRetryMax); ; {
-		var change context.Context
-		hf.loop.locked(func() {
-			if !x.over && a.AwaitsHost() && !hf.loop.closing() {
-				change = hf.settler.untilChange() //nolint:fatcontext // It derives no context from the previous one.
-			}
-		})
-		if change == nil {
-			return
+	hf.settler.repeat(backoff.New(recordRetry, recordRetryMax), func(change context.Context) (done bool) {
+		if hf.loop.locked(func() { done = x.over || !a.AwaitsHost() || hf.loop.closing() }); done {
+			return true
 		}
 		var err error
 		if !x.absent && !hf.peers.hasDied(x.host) {
@@ -106,10 +100,8 @@ func (hf *hostFinder) follow(x *hostSearch) {
 				}
 			})
 		}
-		if !x.over {
-			sleep(change, retry.Next())
-		}
-	}
+		return x.over
+	})
 }
 
 // ask asks the host to reattach the actor.

@@ -79,7 +79,7 @@ func (sk *specKeeper) askCreator(j *job, aid id.Actor) *link {
 	ctx, cancel := context.WithTimeout(backoff.UntilDeadline(sk.ctx), sk.limits.answer)
 	defer cancel()
 	var record *mobulav1.ActorRecord
-	for pause, began := backoff.New(nameRetry, reresolvePause), time.Now(); record == nil; {
+	for pause, began := backoff.New(nameRetry, lookupPause), time.Now(); record == nil; {
 		found, err := readRecord(ctx, sk.shared, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]})
 		if record = found.GetActor(); record == nil && (err == nil && time.Since(began) > recordGrace || !pause.Wait(ctx)) {
 			return nil

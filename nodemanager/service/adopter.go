@@ -32,6 +32,7 @@ type adopter struct {
 	remote         *remoteObjects
 	resolver       *actorResolver
 	ownerTransfers *ownerTransfers
+	renewer        *holdRenewer
 }
 
 // reconnection is the state of a session whose driver may have earlier and later sessions.

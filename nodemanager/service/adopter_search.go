@@ -42,7 +42,7 @@ func (ad *adopter) search(ctx context.Context, s *session, oid id.Object, holder
 // findDetached gives holder a hold on the handle of a detached actor.
 func (ad *adopter) findDetached(holder *session, aid id.Actor) *mobulav1.ErrorValue {
 	q, r := &mobulav1.GetActor{ActorId: aid[:]}, new(mobulav1.Reply)
-	_, record, _, err := ad.resolver.readActor(q)
+	_, record, err := ad.resolver.readActor(q)
 	if err == nil && !outlivesDriver(record) {
 		hint := "create the actor again, or make it detached"
 		if record != nil && record.GetMaxRestarts() == 0 {
@@ -78,21 +78,22 @@ func (ad *adopter) awaitEarlierCalls(ctx context.Context, s *session, handle id.
 	ad.loop.locked(func() { ad.moveHold(s, handle) })
 }
 
-// moveHold moves the hold on a detached actor from a link of the previous job to a link of the new job. It needs the lock.
+// moveHold moves the hold on a detached actor away from a link of the previous job, and makes the handle part of the new job. It needs the lock.
 func (ad *adopter) moveHold(s *session, handle id.Object) {
 	x := ad.remote.get(handle)
 	if x == nil || s.job.Ended() || len(s.reconnection.previous) == 0 || x.link.job.id != id.Job(s.reconnection.previous[len(id.Node{}):]) {
 		return
 	}
 	if b, ok := x.object.Producer.(*borrowedObject); ok && b.name != nil {
-		ad.ownerTransfers.search(x.object, s.job, x.link, holdLost())
+		ad.ownerTransfers.moveHandle(x.object, b, s.job)
+		ad.renewer.move(x, b, holdLost())
 	}
 }
 
 // askPrevious asks the node of the previous session about an object, until that node has a final answer. The reply is nil if there is no
 // such session, or if the node cannot be reached.
 func (ad *adopter) askPrevious(ctx context.Context, s *session, oid id.Object, question byte) (*link, *mobulav1.Reply) {
-	for retry, heard := backoff.New(nameRetry, reresolvePause), time.Now(); ; {
+	for retry, heard := backoff.New(nameRetry, lookupPause), time.Now(); ; {
 		var previous []byte
 		ad.loop.locked(func() { previous = s.reconnection.previous })
 		if len(previous) == 0 {

@@ -482,7 +482,6 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		remote:         n.remote,
 		remoteActors:   n.remoteActors,
 		reconstruction: n.reconstruction,
-		resolver:       n.resolver,
 		orphans:        n.orphans,
 	}
 	n.claimer = &objectClaimer{
@@ -543,7 +542,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		actors:         n.actors,
 		peers:          n.peers,
 		spillback:      n.spillback,
-		ownerTransfers: n.ownerTransfers,
+		lineageRecords: n.lineageRecords,
 	}
 	n.driverRoutes = &driverRoutes{
 		shared:   n.shared,
@@ -552,6 +551,22 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		follower: n.follower,
 		peers:    n.peers,
 	}
+	n.restorer = &actorRestorer{
+		shared:         n.shared,
+		loop:           n.loop,
+		recorder:       n.recorder,
+		jobs:           n.jobs,
+		actors:         n.actors,
+		follower:       n.follower,
+		peers:          n.peers,
+		groups:         n.groupDirectory,
+		ownerTransfers: n.ownerTransfers,
+		renewer:        n.renewer,
+		files:          n.durableFiles,
+		code:           n.durableCode,
+		durable:        n.durable,
+		driverRoutes:   n.driverRoutes,
+	}
 	n.watcher = &nodeWatcher{
 		renewer: n.renewer,
 		settler: n.settler,
@@ -559,7 +574,6 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		loop:    n.loop,
 		jobs:    n.jobs,
 		peers:   n.peers,
-		durable: n.durable,
 		groups:  n.groupDirectory,
 	}
 	n.cycles = &cycleFinder{
@@ -601,6 +615,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		remote:         n.remote,
 		resolver:       n.resolver,
 		ownerTransfers: n.ownerTransfers,
+		renewer:        n.renewer,
 	}
 	n.mover = &driverMover{
 		router: n.router,

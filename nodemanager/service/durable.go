@@ -2,6 +2,7 @@ package service
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -15,12 +16,13 @@ import (
 	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
 const (
 	// durableVersion is the version of the format of a spec.
-	durableVersion = 2
+	durableVersion = 3
 	// durableRecordMax is the size of the largest value that a key can have.
 	durableRecordMax = 1 << 20
 	// durableFlushTimeout is how long a closing node waits for the control plane to store its durable actors and detached groups.
@@ -28,15 +30,14 @@ const (
 )
 
 // durableActors lets a durable actor, which is a detached actor with restarts, survive its owner node. The owner stores the actor's spec as
-// a key in the control plane. When the actor's node is declared dead, every node that can run the actor tries to claim it
-// (durable_claim.go). The winner restarts it in a new job, and callers find it there through actorResolver.
+// a key in the control plane. If the actor is lost together with its owner, the control plane offers it to another node, whose
+// actorRestorer restarts it.
 //
 // Invariants:
 //   - An owner stores a complete spec at most once, and only if it has the actor's code and all of its arguments. A ref inside an argument
 //     may be stored as an id only.
 //   - If the code is too large for the spec, the first constructor waits until durableCode has stored the code, or has failed to.
 //   - The owner warns the driver if a durable actor cannot survive it.
-//   - This node restarts an actor only after the control plane has granted its claim.
 //
 // flush, and the methods that take a context, run without the lock.
 type durableActors struct {
@@ -50,14 +51,12 @@ type durableActors struct {
 	remote         *remoteObjects
 	spillback      *spillback
 	groups         *groupDirectory
-	ownerTransfers *ownerTransfers
+	lineageRecords *lineageRecords
 	files          *durableFiles
 	code           *durableCode
 
 	used   bool           // this node has owned or run a durable actor
 	saving sync.WaitGroup // the goroutines that store specs and files
-
-	claiming sync.Mutex // held by claimAllOwnerless, which does not hold the node's lock when it takes this one
 }
 
 // persist stores the spec and the files of a durable actor whose constructor has returned. If another node owns the actor, this node only
@@ -181,6 +180,9 @@ func (da *durableActors) storeCodeNow(a *actor) {
 	})
 }
 
+// onRestored notes where the code of an actor is stored that this node has restarted from its spec. code may be nil.
+func (*durableActors) onRestored(a *actor, code *mobulav1.StoredCode) { a.spec.code = code }
+
 // releaseConstructor ends the wait that checkSize has begun.
 func (da *durableActors) releaseConstructor(a *actor) {
 	da.lifecycle.ArgResolved(&a.creation.Task, false, da.loop.now())
@@ -252,6 +254,8 @@ func (da *durableActors) describe(a *actor) *mobulav1.DetachedActor {
 	}
 	seen := make(map[*ownership.Object]bool)
 	var aliases [][2]id.Object
+	var owners objectGroups
+	self := peerref.Ref{Node: da.id, Address: da.cfg.NetworkAddress, Epoch: da.cfg.Epoch}
 	var add func(o *ownership.Object)
 	add = func(o *ownership.Object) {
 		if o == nil || seen[o] {
@@ -265,6 +269,8 @@ func (da *durableActors) describe(a *actor) *mobulav1.DetachedActor {
 		}
 		if !da.isInline(o) || borrowState(o) != nil && o.ID.Index() == 0 { // A borrowed object with a value may be a handle too.
 			m.Borrowed = append(m.Borrowed, o.ID[:]...)
+			owners.add(cmp.Or(da.remote.ownerElsewhere(o), self), o.ID)
+			da.lineageRecords.write(o) // The spec keeps the ref, as another node would.
 		}
 		if da.isInline(o) {
 			for _, inside := range o.Value().Refs { // They must exist before the value is decoded.
@@ -276,6 +282,7 @@ func (da *durableActors) describe(a *actor) *mobulav1.DetachedActor {
 	for _, o := range roots {
 		add(o)
 	}
+	m.Owners = owners.messages
 	for _, pair := range aliases { // Only this node knows an alias. Its id is unique, and is encoded as plain bytes in every format.
 		alias, target := pair[0][:id.TaskSize], pair[1][:id.TaskSize]
 		m.Submit = bytes.ReplaceAll(m.GetSubmit(), alias, target)
@@ -296,12 +303,9 @@ func (da *durableActors) isInline(o *ownership.Object) bool {
 }
 
 // forget deletes the spec of a durable actor that is permanently dead, and later the files that no other actor needs.
-func (da *durableActors) forget(aid id.Actor) { da.deleteSpec(aid, 0) }
-
-// deleteSpec is forget for a spec that must have a version, unless version is 0.
-func (da *durableActors) deleteSpec(aid id.Actor, version uint64) {
+func (da *durableActors) forget(aid id.Actor) {
 	da.used = true
-	da.recorder.Record(deleteKeyCommand(keyspace.DurableActors, aid.String(), version), nil)
+	da.recorder.Record(deleteKeyCommand(keyspace.DurableActors, aid.String(), 0), nil)
 	da.files.collectLater()
 }
 

@@ -25,21 +25,26 @@ import (
 // largeCode has three parts.
 var largeCode = bytes.Repeat([]byte("the code of a class "), 30_000)
 
-// restartedControl is the control plane of a cluster that has started again: every actor that it has not created is dead. It also deletes
-// keys.
+// waitingJob is the job of the waiting actors.
+var waitingJob = id.Job{7}
+
+// restartedControl is the control plane of a cluster that has started again: every actor that it has not created is waiting, and its job is open.
+// It also deletes keys.
 type restartedControl struct{ *control }
 
 // GetRecords implements mobulav1.ControlPlaneServiceClient.
 func (c restartedControl) GetRecords(ctx context.Context, r *mobulav1.GetRecordsRequest, _ ...grpc.CallOption) (*mobulav1.GetRecordsResponse, error) {
 	resp, err := c.control.GetRecords(ctx, r)
 	if key := r.GetKeys()[0]; err == nil && key.GetTable() == mobulav1.Table_TABLE_ACTORS {
-		record := &mobulav1.ActorRecord{ActorId: key.GetId(), Status: mobulav1.ActorStatus_ACTOR_STATUS_DEAD}
+		record := &mobulav1.ActorRecord{ActorId: key.GetId(), JobId: waitingJob[:], Status: mobulav1.ActorStatus_ACTOR_STATUS_DEAD, Waiting: true}
 		c.locked(func() {
 			if created := c.actors[string(key.GetId())]; created != nil {
-				record.Status = created.GetStatus()
+				record.Status, record.Waiting = created.GetStatus(), false
 			}
 		})
 		resp.Records[0].Kind = &mobulav1.Record_Actor{Actor: record}
+	} else if err == nil && key.GetTable() == mobulav1.Table_TABLE_JOBS && id.Job(key.GetId()) == waitingJob {
+		resp.Records[0].Kind = &mobulav1.Record_Job{Job: &mobulav1.JobRecord{JobId: key.GetId(), Status: mobulav1.JobStatus_JOB_STATUS_FAILED, Open: true}}
 	}
 	return resp, err
 }
@@ -55,13 +60,16 @@ func (c restartedControl) ApplyCommands(ctx context.Context, r *mobulav1.ApplyCo
 	return resp, err
 }
 
-// openWithKeys starts a persistent node whose control plane has the keys.
+// openWithKeys starts a persistent node whose control plane has the keys, and offers it the actors that have a spec.
 func openWithKeys(t *testing.T, keys ...*mobulav1.KeyRecord) *world {
 	t.Helper()
 	return open(t, persistent, func(cfg *Config) {
 		c, _ := cfg.ControlPlane.(*control)
 		for _, key := range keys {
 			c.keys[key.GetNamespace()+"\x00"+key.GetKey()] = key
+			if aid, err := id.Parse[id.Actor](key.GetKey()); err == nil && key.GetNamespace() == keyspace.DurableActors {
+				c.effects <- &mobulav1.Effect{Kind: &mobulav1.Effect_PlaceActor{PlaceActor: aid[:]}}
+			}
 		}
 		cfg.ControlPlane = restartedControl{c}
 	})
@@ -205,7 +213,12 @@ func TestCodeIsDeletedAfterACrashInTheMiddleOfStoringIt(t *testing.T) {
 	for _, c := range w.control.sent(func(c *mobulav1.Command) bool { return c.GetPutKey() != nil })[:5] { // The incomplete spec, the parts and the index.
 		written = append(written, &mobulav1.KeyRecord{Namespace: c.GetPutKey().GetNamespace(), Key: c.GetPutKey().GetKey(), Value: c.GetPutKey().GetValue(), Version: 1})
 		next := openWithKeys(t, written...)
-		next.n.durable.claimAllOwnerless()
+		wait.UntilMet(t, func() (unmet string) {
+			if len(next.keysIn(keyspace.DurableActors)) > 0 {
+				unmet = "the incomplete spec is not deleted"
+			}
+			return unmet
+		})
 		next.awaitCodeKeys(0)
 		if left := next.durableKeys(); len(left) > 0 {
 			t.Errorf("after a crash at write %d, %d keys are left", len(written), len(left))
@@ -265,7 +278,7 @@ func TestLargeCodeIsNotStoredForAnActorWithALargeArgument(t *testing.T) {
 
 func TestCorruptCodeIsNeverRun(t *testing.T) {
 	t.Parallel()
-	keys := sampleKeys(t)
+	keys := sampleKeys(t, 2)
 	part := keys[slices.IndexFunc(keys, func(k *mobulav1.KeyRecord) bool { return strings.HasSuffix(k.GetKey(), "/1") })]
 	part.Value[0] ^= 1
 	_, v := openWithKeys(t, keys...).restarts()
@@ -281,10 +294,11 @@ func TestASpecOfANewerFormatIsNotRead(t *testing.T) {
 	}
 }
 
-// sampleKeys returns the keys that a node has written for one actor with largeCode, in format 2. Never change the sample.
-func sampleKeys(t *testing.T) (keys []*mobulav1.KeyRecord) {
+// sampleKeys returns the keys that a node has written for one actor with largeCode, in a format. Never change a sample.
+// In format 3, the arguments have the ref of a large value.
+func sampleKeys(t *testing.T, format int) (keys []*mobulav1.KeyRecord) {
 	t.Helper()
-	compressed, err := os.ReadFile("testdata/durable-actor-format-2.binpb.gz")
+	compressed, err := os.ReadFile(fmt.Sprintf("testdata/durable-actor-format-%d.binpb.gz", format))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -303,9 +317,15 @@ func sampleKeys(t *testing.T) (keys []*mobulav1.KeyRecord) {
 	return keys
 }
 
-func TestAStoredActorOfFormat2Restarts(t *testing.T) {
+func TestAStoredActorOfEachFormatRestarts(t *testing.T) {
 	t.Parallel()
-	w := openWithKeys(t, sampleKeys(t)...)
-	oid, _ := w.restarts()
-	w.hasCode(oid, largeCode)
+	for format := 2; format <= durableVersion; format++ {
+		keys := sampleKeys(t, format)
+		if o, err := decodeOwnerless(keys[0].GetValue()); err != nil || len(o.owners) != format-2 {
+			t.Errorf("format %d has the spec %v; error %v", format, o, err)
+		}
+		w := openWithKeys(t, keys...)
+		oid, _ := w.restarts()
+		w.hasCode(oid, largeCode)
+	}
 }

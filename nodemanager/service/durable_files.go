@@ -149,8 +149,8 @@ func (df *durableFiles) hasSnapshots(ctx context.Context, environment string) bo
 	})
 }
 
-// provide loads the snapshots of an actor, and opens its program. An error wraps errLacksFile unless it comes from the control plane.
-func (df *durableFiles) provide(ctx context.Context, o *ownerlessActor) (err error) {
+// provide loads the snapshots of an actor, and opens its program if this node has a copy. An error wraps errLacksFile unless it comes from the control plane.
+func (df *durableFiles) provide(ctx context.Context, o *ownerlessActor) error {
 	if err := o.checkInterpreter(ctx, df.workers.startTool); err != nil {
 		return cmp.Or(ctx.Err(), fmt.Errorf("%w: %w", errLacksFile, err))
 	}
@@ -162,11 +162,8 @@ func (df *durableFiles) provide(ctx context.Context, o *ownerlessActor) (err err
 	if !o.hello.GetSendsExecutable() {
 		return nil
 	}
-	if o.executable, err = df.artifacts.OpenProgram(o.hello.GetExecutableHash()); o.executable == nil {
-		o.executable, err = df.artifacts.OpenKeptProgram(o.hello.GetExecutableHash())
-	}
-	if o.executable == nil {
-		return errors.Join(fmt.Errorf("%w: this node has not received the actor's executable", errLacksFile), err)
+	if o.executable, _ = df.artifacts.OpenProgram(o.hello.GetExecutableHash()); o.executable == nil { // The caller reports a missing program.
+		o.executable, _ = df.artifacts.OpenKeptProgram(o.hello.GetExecutableHash())
 	}
 	return nil
 }

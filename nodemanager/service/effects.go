@@ -199,6 +199,8 @@ func (n *Node) controlEffect(e *mobulav1.Effect) {
 		}
 	case *mobulav1.Effect_GroupAnswer:
 		n.peering.answerGroup(n.groupPlanner, k.GroupAnswer)
+	case *mobulav1.Effect_PlaceActor:
+		n.cluster.placeActor(k.PlaceActor)
 	case *mobulav1.Effect_Drain:
 		n.drainer.begin(k.Drain.GetReason())
 	}

@@ -87,17 +87,14 @@ func (hk *holdKeeper) drop(s *session) {
 // they stay for as long as that lasts.
 func (hk *holdKeeper) await(l *link) {
 	peer := l.ref()
-	for retry := backoff.New(recordRetry, recordRetryMax); hk.ctx.Err() == nil; {
-		var change context.Context
-		if hk.loop.locked(func() { change = hk.settler.untilChange() }); hk.peers.hasDied(peer) { //nolint:fatcontext // It derives no context from the previous one.
+	hk.settler.repeat(backoff.New(recordRetry, recordRetryMax), func(change context.Context) bool {
+		if hk.peers.hasDied(peer) {
 			hk.settler.await(l)
-			return
+			return true
 		}
-		if _, r, _ := hk.peers.askNode(change, peer, &mobulav1.Query{Kind: &mobulav1.Query_LinkClosed{LinkClosed: l.id}}); r.GetHoldsRenewed() {
-			return
-		}
-		sleep(change, retry.Next())
-	}
+		_, r, _ := hk.peers.askNode(change, peer, &mobulav1.Query{Kind: &mobulav1.Query_LinkClosed{LinkClosed: l.id}})
+		return r.GetHoldsRenewed()
+	})
 }
 
 // keeps reports whether a closed link other than except still holds an object.

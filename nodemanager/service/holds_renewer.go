@@ -5,7 +5,6 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
 	"github.com/mobula-dev/mobula/nodemanager/peerref"
@@ -25,7 +24,7 @@ const redirectsMax = 64
 //   - Readers wait for a renewal for at most limits.answer in each phase. They then get an error, but the renewal continues while the owner lives.
 //   - Holds form no cycle, because a node lends an object only if it holds that object nowhere else.
 //
-// run runs without the lock.
+// run and ask run without the lock.
 type holdRenewer struct {
 	*shared
 	loop           *eventLoop
@@ -161,32 +160,35 @@ func (hr *holdRenewer) isNeeded(o *ownership.Object) bool {
 
 // run asks a peer for the holds in its queue, until the queue is empty or the node closes.
 func (hr *holdRenewer) run(peer peerref.Ref) {
-	for retry := backoff.New(recordRetry, recordRetryMax); ; {
-		var batch []*renewal
-		var change context.Context
-		hr.loop.locked(func() { change, batch = hr.settler.untilChange(), hr.take(peer) }) //nolint:fatcontext // It derives no context from the previous one.
-		if len(batch) == 0 {
-			return
-		}
-		m := new(mobulav1.RenewHolds)
-		for _, x := range batch {
-			m.ObjectIds = append(m.ObjectIds, x.object.ID[:]...)
-		}
-		opening, cancel := context.WithTimeout(change, recordRetryMax) // The dial continues, but deadlines are checked meanwhile.
-		l, reply, err := hr.peers.askNode(opening, peer, &mobulav1.Query{Kind: &mobulav1.Query_RenewHolds{RenewHolds: m}})
-		cancel()
-		again := false
-		hr.loop.locked(func() {
-			if err == nil && l.session != nil {
-				again = hr.onReply(peer, l, batch, reply)
-			} else {
-				again = hr.onFailure(peer, batch)
+	hr.settler.repeat(backoff.New(recordRetry, recordRetryMax), func(change context.Context) bool {
+		for again := false; !again && change.Err() == nil; {
+			var batch []*renewal
+			if hr.loop.locked(func() { batch = hr.take(peer) }); len(batch) == 0 {
+				return true
 			}
-		})
-		if again {
-			sleep(change, retry.Next())
+			again = hr.ask(change, peer, batch)
 		}
+		return false
+	})
+}
+
+// ask sends one query, and handles its outcome. It reports whether some renewals must ask again after a pause.
+func (hr *holdRenewer) ask(ctx context.Context, peer peerref.Ref, batch []*renewal) (again bool) {
+	m := new(mobulav1.RenewHolds)
+	for _, x := range batch {
+		m.ObjectIds = append(m.ObjectIds, x.object.ID[:]...)
 	}
+	opening, cancel := context.WithTimeout(ctx, recordRetryMax) // The dial continues, but deadlines are checked meanwhile.
+	defer cancel()
+	l, reply, err := hr.peers.askNode(opening, peer, &mobulav1.Query{Kind: &mobulav1.Query_RenewHolds{RenewHolds: m}})
+	hr.loop.locked(func() {
+		if err == nil && l.session != nil {
+			again = hr.onReply(peer, l, batch, reply)
+		} else {
+			again = hr.onFailure(peer, batch)
+		}
+	})
+	return again
 }
 
 // take removes the renewals for the next query from a peer's queue. If it returns none, the goroutine of the queue must return.
@@ -218,12 +220,7 @@ func (hr *holdRenewer) take(peer peerref.Ref) (batch []*renewal) {
 
 // onReply handles a peer's answer. It reports whether some renewals must ask again after a pause.
 func (hr *holdRenewer) onReply(peer peerref.Ref, l *link, batch []*renewal, reply *mobulav1.Reply) (again bool) {
-	lent, pending, elsewhere := idSet(reply.GetObjectIds()), idSet(reply.GetPendingObjectIds()), make(map[id.Object]peerref.Ref)
-	for _, m := range reply.GetElsewhere() {
-		for oid := range idSet(m.GetObjectIds()) {
-			elsewhere[oid] = peerref.Decode(m.GetNode())
-		}
-	}
+	lent, pending, elsewhere := idSet(reply.GetObjectIds()), idSet(reply.GetPendingObjectIds()), peersByObject(reply.GetElsewhere())
 	var unknown []*renewal
 	for _, x := range batch {
 		next := elsewhere[x.object.ID]

@@ -137,8 +137,22 @@ func (ds *deathSettler) announceChange() {
 	}
 }
 
-// untilChange returns a context that ends at the next death or settlement, or when the node closes.
+// repeat calls attempt until it reports that it is done, or until the node closes. A death or a settlement ends the context of the attempt, and
+// the pause after it. The caller must not hold the lock.
+func (ds *deathSettler) repeat(pauses *backoff.Backoff, attempt func(change context.Context) (done bool)) {
+	for ds.ctx.Err() == nil {
+		change := ds.untilChange()
+		if attempt(change) {
+			return
+		}
+		sleep(change, pauses.Next())
+	}
+}
+
+// untilChange returns a context that ends at the next death or settlement, or when the node closes. The caller must not hold the lock.
 func (ds *deathSettler) untilChange() context.Context {
+	ds.loop.lock()
+	defer ds.loop.unlock()
 	if ds.change == nil {
 		ctx, cancel := context.WithCancel(ds.ctx)
 		ds.change = &changeSignal{ctx, cancel}
@@ -152,22 +166,16 @@ func (ds *deathSettler) await(l *link) {
 	ds.loop.locked(func() { ds.waiters++ })
 	defer ds.loop.locked(func() { ds.waiters-- })
 	began := time.Now()
-	for retry := backoff.New(recordRetry, settlePauseMax); ds.ctx.Err() == nil; {
-		var change context.Context
+	ds.repeat(backoff.New(recordRetry, settlePauseMax), func(context.Context) (done bool) {
 		ds.loop.locked(func() {
 			settled, waited := ds.records[l.node] != 0 && ds.settled == ds.known, time.Since(began)
-			if !settled && waited < ds.limits.settle || ds.unfinished[l] != nil && waited < ds.limits.transfer {
-				change = ds.untilChange() //nolint:fatcontext // It derives no context from the previous one.
-			}
+			done = (settled || waited >= ds.limits.settle) && (ds.unfinished[l] == nil || waited >= ds.limits.transfer)
 			if !settled && ds.handled == ds.known {
 				ds.status.signalHeartbeat()
 			}
 		})
-		if change == nil {
-			return
-		}
-		sleep(change, retry.Next())
-	}
+		return done
+	})
 }
 
 // sleep waits for some time, or until ctx is done.

@@ -16,6 +16,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/spelling"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
 	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
@@ -212,6 +213,18 @@ func (j *job) joinOver(jid id.Job, l *link, s *session) {
 	j.addLink(l)
 	j.reachDriverOver(l, s)
 }
+
+// rejoin makes a new record stand for the job jid, which no link has brought to this node. If the driver runs, the job is as it would be after
+// the end of its driver link.
+func (j *job) rejoin(jid id.Job, driver peerref.Ref, pid int32) {
+	if j.id = jid; driver.Known() {
+		j.driverNode = driverNode{node: driver.Node, address: driver.Address, epoch: driver.Epoch, pid: pid, recorded: true}
+		j.driverLink = newLink(driver.Node, j)
+	}
+}
+
+// hasProgram reports whether a job, which may be nil, can start Go workers on this node.
+func (j *job) hasProgram() bool { return j != nil && (j.code.executable != nil || j.code.path != "") }
 
 // registerFunctions records the fingerprints of the functions that the driver's stubs call.
 func (j *job) registerFunctions(h *mobulav1.Hello) {

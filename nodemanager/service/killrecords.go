@@ -54,7 +54,7 @@ func (kr *killRecords) check(aid id.Actor, then func(killed bool)) {
 // is no record. Like those commands, it waits for the control plane until the node stops.
 func (kr *killRecords) read(aid id.Actor, then func(*mobulav1.ActorRecord)) {
 	kr.loop.goBackground(func() {
-		for pause := backoff.New(nameRetry, reresolvePause); kr.recorder.Flush(kr.ctx) == nil; {
+		for pause := backoff.New(nameRetry, lookupPause); kr.recorder.Flush(kr.ctx) == nil; {
 			ctx, cancel := context.WithTimeout(kr.ctx, kr.limits.answer)
 			found, err := readRecord(ctx, kr.shared, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]})
 			if cancel(); err == nil {

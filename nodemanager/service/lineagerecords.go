@@ -103,7 +103,7 @@ func (lr *lineageRecords) recordTask(t *task) {
 		case v == nil || !o.Live():
 		case v.Failed:
 			lr.revoke(t.tmpl.job, o.ID)
-		case v.Size > lineageValueMax:
+		case v.Stored || v.Size > lineageValueMax:
 			lr.recordOf(t.tmpl.job, o, 0, ownertransfer.DepthMax)
 		case !isHandleOfLocal(o) && lr.isHeldByPeer(o):
 			if r := t.tmpl.job.lineage.records.Get(o.ID); r != nil && r.Replaceable() {

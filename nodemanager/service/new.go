@@ -30,6 +30,7 @@ type clusterRoutes struct {
 	peerQuery     func(s *session, q *mobulav1.Query, r *mobulav1.Reply) (handled bool)
 	reroute       func(a *actor)
 	followJob     func(j *job)
+	placeActor    func(actor []byte)
 	holderGone    func(o *ownership.Object)
 	reattach      func(s *session, question []byte, r *mobulav1.Reply)
 	locateActor   func(question []byte, r *mobulav1.Reply)
@@ -66,7 +67,7 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 	}
 	channels := n.peers.openPool(n.sessions.serveChannel)
 	n.cluster.serveLinks, n.cluster.closeLinks = channels.Accept, channels.Close
-	n.cluster.announceRetry, n.cluster.followJob = n.retries.announce, n.follower.follow
+	n.cluster.announceRetry, n.cluster.followJob, n.cluster.placeActor = n.retries.announce, n.follower.follow, n.restorer.onOffer
 	n.cluster.peerQuery = func(s *session, q *mobulav1.Query, r *mobulav1.Reply) bool {
 		return n.orphanRouter.onQuery(s, q, r) || n.retries.onQuery(s, q, r) || n.specs.onQuery(s, q, r) || n.reconstruction.onQuery(s, q, r)
 	}
@@ -75,8 +76,6 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 			n.loop.goBackground(n.watcher.run)
 			n.loop.goBackground(n.reachability.run)
 			n.loop.goBackground(n.orphanSearch.run)
-		} else if n.cfg.Persistent {
-			n.loop.goBackground(n.durable.claimAllOwnerless)
 		}
 		if keepsDetached(n.shared) {
 			n.loop.goBackground(n.groupDirectory.run)

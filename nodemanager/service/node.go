@@ -93,6 +93,7 @@ type Node struct {
 	durableCode    *durableCode
 	durable        *durableActors
 	driverRoutes   *driverRoutes
+	restorer       *actorRestorer
 	watcher        *nodeWatcher
 	cycles         *cycleFinder
 	dispatcher     *dispatcher

@@ -122,7 +122,7 @@ func (nr *nameReclaimer) onClientQuery(s *session, q *mobulav1.Query, r *mobulav
 		return
 	}
 	nr.queries.answerLater(s, q, r, func(context.Context) error {
-		holder, record, _, err := nr.resolver.readActor(&mobulav1.GetActor{Name: name.GetName(), Namespace: cmp.Or(name.GetNamespace(), s.job.namespace)})
+		holder, record, err := nr.resolver.readActor(&mobulav1.GetActor{Name: name.GetName(), Namespace: cmp.Or(name.GetNamespace(), s.job.namespace)})
 		if err != nil || record == nil || record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
 			return err
 		}

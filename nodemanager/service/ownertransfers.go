@@ -36,7 +36,6 @@ type ownerTransfers struct {
 	remote         *remoteObjects
 	remoteActors   *remoteActors
 	reconstruction *reconstructor
-	resolver       *actorResolver
 	orphans        *orphanage
 
 	active []*ownerTransfer // the transfers that have objects and have not ended
@@ -120,21 +119,15 @@ func (ow *ownerTransfers) replay(x *ownerTransfer, records ownertransfer.Loaded,
 
 // restartDurable restarts a durable actor that the control plane has already granted to this node, as part of job j. It reports whether
 // it has submitted the actor.
-// It calls restoreCode with the session of the replay, once the objects exist that the code may contain.
+// It first calls provide, which must create the objects that the spec refers to, for the session of the replay.
 func (ow *ownerTransfers) restartDurable(
-	j *job, a *ownerlessActor, aid id.Actor, incarnation uint32, cause *mobulav1.ErrorValue, restoreCode func(*session),
+	j *job, a *ownerlessActor, aid id.Actor, incarnation uint32, cause *mobulav1.ErrorValue, provide func(*session),
 ) bool {
 	x := &ownerTransfer{cause: cause, submitter: ow.loop.internalSession(j)}
 	x.machine.Claim(aid).Grant(incarnation)
 	x.machine.Begin(nil)
 	defer ow.endReplay(x)
-	for _, oid := range a.borrowed {
-		ow.restoreHandle(x, oid, newLink(a.lost, j))
-	}
-	for _, p := range a.puts {
-		ow.restoreValue(x, id.Object(p.GetObjectId()), p.GetValue())
-	}
-	restoreCode(x.submitter)
+	provide(x.submitter)
 	if handle := ow.dir.Lookup(aid.Object(0)); handle != nil {
 		handle.SharedAcrossJobs = true
 	}

@@ -20,7 +20,7 @@ import (
 //   - If it has the value, it claims the object, so that the other holders find it.
 //   - If the object has the record of a small value, it restores the value.
 //   - If the object has the record of a task, or of an actor that is lost, it claims the task or the actor. The winner replays the record.
-//   - If the object is the handle of a live actor, the actor's record names the node to ask.
+//   - If the object is the handle of a live actor, the actor's record names the node to ask. For a waiting actor, it does so after the restart.
 //   - Otherwise it waits until the death is settled. By then every other holder has made its claim.
 //
 // Invariant: the control plane grants each task and each actor of a lost owner to one node.
@@ -212,12 +212,7 @@ func (oc *objectClaimer) claimRecord(x *ownerSearch, all ownertransfer.Loaded, o
 	} else if len(r.GetSubmit()) > 0 {
 		oc.lineageRecords.claim(x.job, x.latest().Node, oid.Task().Object(0))
 	}
-	owners := make(map[id.Object]peerref.Ref)
-	for _, m := range r.GetOwners() {
-		for need := range idSet(m.GetObjectIds()) {
-			owners[need] = peerref.Decode(m.GetNode())
-		}
-	}
+	owners := peersByObject(r.GetOwners())
 	for encoded := range slices.Chunk(r.GetNeeds(), id.ObjectSize) {
 		need := id.Object(encoded)
 		if len(all[need].GetTemplate()) > 0 {
@@ -318,7 +313,7 @@ func (oc *objectClaimer) replay(x *ownerSearch, mayWait bool) (undecided []id.Ob
 	oc.ownerTransfers.replay(x.transfer, x.records, x.objects)
 	x.keepOnly(func(o *ownership.Object) bool {
 		record := x.actors[o.ID]
-		if mayWait && o.Live() && ownerLost(o) && !x.owners[o.ID].Known() && (record == nil && o.Value() == nil || isLost(record) && !record.GetDetached()) {
+		if mayWait && o.Live() && ownerLost(o) && !x.owners[o.ID].Known() && (record == nil && o.Value() == nil || isLost(record) && !record.GetDetached() || record.GetWaiting()) {
 			undecided = append(undecided, o.ID)
 			x.holder.awaitSettlement(o)
 			return true
@@ -334,7 +329,13 @@ func (oc *objectClaimer) findAfterSettlement(x *ownerSearch, objects []id.Object
 	oc.settler.await(x.transfer.link)
 	ctx, cancel := context.WithTimeout(backoff.UntilDeadline(oc.ctx), oc.limits.transfer)
 	defer cancel()
-	_ = untilDone(ctx, func() error { return oc.findOwners(ctx, x, objects) }) // Without an answer, the objects are lost.
+	_ = untilDone(ctx, func() error { // Without an answer, the objects are lost.
+		err := oc.findOwners(ctx, x, objects)
+		if err == nil && slices.ContainsFunc(objects, func(oid id.Object) bool { return x.actors[oid].GetOfferedTo() != nil }) {
+			return errors.New("a node has not answered the offer of a waiting actor")
+		}
+		return err
+	})
 	oc.loop.locked(func() {
 		for _, o := range x.objects {
 			oc.decide(x, o)
@@ -342,14 +343,11 @@ func (oc *objectClaimer) findAfterSettlement(x *ownerSearch, objects []id.Object
 	})
 }
 
-// decide tells the holder about one object. Any node may restart a lost detached actor, so a search follows for its handle.
+// decide tells the holder about one object.
 func (oc *objectClaimer) decide(x *ownerSearch, o *ownership.Object) {
 	owner := x.owners[o.ID]
 	if oc.isSelf(owner) {
 		owner = peerref.Ref{}
-	}
-	if record := x.actors[o.ID]; isLost(record) && record.GetDetached() && o.Live() && ownerLost(o) {
-		oc.ownerTransfers.searchForAnyJob(o, x.transfer.link, x.cause)
 	}
 	x.holder.decided(o, owner)
 }

@@ -4,6 +4,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
 // replayTarget is the ownertransfer.Node on which one transfer replays its records.
@@ -22,7 +23,7 @@ func (r replayTarget) InOtherTransfer(oid id.Object) bool {
 
 // PutValue implements ownertransfer.Node.
 func (r replayTarget) PutValue(oid id.Object, value []byte) bool {
-	return r.ownerTransfers.replayValue(r.transfer, oid, value)
+	return r.ownerTransfers.replayValue(r.transfer.submitter, oid, value)
 }
 
 // ResubmitTask implements ownertransfer.Node.
@@ -52,20 +53,39 @@ func (ow *ownerTransfers) isBeingRenewed(oid id.Object) bool {
 }
 
 // replayValue puts a recorded value, and reports whether that has succeeded.
-func (ow *ownerTransfers) replayValue(x *ownerTransfer, oid id.Object, encoded []byte) bool {
-	v, err := ow.objects.decode(x.submitter, oid, encoded)
+func (ow *ownerTransfers) replayValue(s *session, oid id.Object, encoded []byte) bool {
+	v, err := ow.objects.decode(s, oid, encoded)
 	if err != nil {
 		return false
 	}
-	o, err := ow.objects.enterPut(x.submitter, oid, 0)
+	o, err := ow.objects.enterPut(s, oid, 0)
 	if err == nil {
 		ow.objects.resolve(o, v)
 	}
 	return err == nil
 }
 
+// restoreRef gives a session a hold on an object that the spec of a durable actor names without its value. It returns the object if this node
+// has no source for it, so that the caller must borrow it.
+func (ow *ownerTransfers) restoreRef(s *session, oid id.Object) *ownership.Object {
+	o := ow.dir.Lookup(oid)
+	created := o == nil
+	if created {
+		o = &newBorrowedObject(s.job, true).object
+		if err := ow.dir.Create(o, oid); err != nil {
+			panic("invariant: " + err.Error())
+		}
+		defer ow.dir.Drop(o) // Create has added a hold for a producer, and this node has none.
+	}
+	ow.dir.Hold(o, s.id)
+	if o.SharedAcrossJobs = true; created || lostAsBorrowed(o) {
+		return o
+	}
+	return nil
+}
+
 // restoreValue provides an argument or the code of a durable actor. If another job on this node has the value, the two jobs share it.
-func (ow *ownerTransfers) restoreValue(x *ownerTransfer, oid id.Object, encoded []byte) {
+func (ow *ownerTransfers) restoreValue(s *session, oid id.Object, encoded []byte) {
 	old := ow.dir.Lookup(oid)
 	if old != nil {
 		share(old)
@@ -73,7 +93,7 @@ func (ow *ownerTransfers) restoreValue(x *ownerTransfer, oid id.Object, encoded 
 	switch {
 	case old == nil, lostAsBorrowed(old), awaitingOwner(old):
 	case old.Value() == nil && isBorrowed(old):
-		if v, err := ow.objects.decode(x.submitter, oid, encoded); err == nil {
+		if v, err := ow.objects.decode(s, oid, encoded); err == nil {
 			ow.remote.resolveBorrowed(old, v)
 		}
 		return
@@ -82,7 +102,7 @@ func (ow *ownerTransfers) restoreValue(x *ownerTransfer, oid id.Object, encoded 
 	default:
 		ow.dir.Supersede(old)
 	}
-	ow.replayValue(x, oid, encoded) // If this fails, the constructor fails and reports the missing object.
+	ow.replayValue(s, oid, encoded) // If this fails, the constructor fails and reports the missing object.
 }
 
 // replayTask submits a task of the lost owner again, as its second attempt, and reports whether it did.

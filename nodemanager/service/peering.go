@@ -55,7 +55,6 @@ type peeringMethods struct {
 	releaseSpec     func(*specKeeper, *actor)
 	repeatAtCreator func(*reconstructor, *link, *actor, []*task)
 	searchRoute     func(*callRouter, *route)
-	searchHandle    func(*ownerTransfers, *ownership.Object, *job, *link, *mobulav1.ErrorValue)
 	findGroup       func(*groupDirectory, *template, [16]byte) (*placementGroup, bool)
 	routeInGroup    func(*groupDirectory, *template, *scheduler.Spec, *placementGroup, int) *mobulav1.ErrorValue
 	removeGroup     func(*groupDirectory, [16]byte)
@@ -110,7 +109,6 @@ func allPeeringMethods() peeringMethods {
 		releaseSpec:     (*specKeeper).releaseIfUnused,
 		repeatAtCreator: (*reconstructor).repeatAtCreator,
 		searchRoute:     (*callRouter).runSearch,
-		searchHandle:    (*ownerTransfers).startSearch,
 		findGroup:       (*groupDirectory).lookUp,
 		routeInGroup:    (*groupDirectory).chooseNodes,
 		removeGroup:     (*groupDirectory).recordRemoval,

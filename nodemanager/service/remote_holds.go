@@ -141,6 +141,17 @@ func (g *objectGroups) add(p peerref.Ref, objects ...id.Object) {
 	}
 }
 
+// peersByObject reverses objectGroups.
+func peersByObject(messages []*mobulav1.ObjectsAt) map[id.Object]peerref.Ref {
+	peers := make(map[id.Object]peerref.Ref)
+	for _, m := range messages {
+		for oid := range idSet(m.GetObjectIds()) {
+			peers[oid] = peerref.Decode(m.GetNode())
+		}
+	}
+	return peers
+}
+
 // onOwnerNotice remembers the owner of some refs until the peer's next frame with refs has been handled.
 func (l *link) onOwnerNotice(m *mobulav1.ObjectsAt) error {
 	ids, err := id.Objects(m.GetObjectIds())

@@ -10,21 +10,24 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/nodemanager/errorreason"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
-// lookupDialTimeout is how long a lookup waits for a link before it reads the actor's record again.
-const lookupDialTimeout = 5 * time.Second
+const (
+	// lookupDialTimeout is how long a lookup waits for a link before it reads the actor's record again.
+	lookupDialTimeout = 5 * time.Second
+	// lookupPause is the longest time between two attempts of a lookup.
+	lookupPause = 100 * time.Millisecond
+)
 
 // actorResolver looks up actors by name. The control plane maps the name to an actor, and the handle comes from this node or from a peer.
-// If the peer through which a detached actor was found is lost, the resolver looks the actor up again.
 //
 // Invariant: a session that receives an actor also receives one hold on its handle, unless the session has ended in the meantime.
 //
-// It has no state. Its methods run without the lock and may block, except findHolder, isOpen, reresolve, onHandleReceived and onFoundAt.
+// It has no state. Its methods run without the lock and may block, except findHolder, isOpen, onHandleReceived and onFoundAt.
 type actorResolver struct {
 	*shared
 	loop         *eventLoop
@@ -47,8 +50,8 @@ func (ar *actorResolver) find(s *session, q *mobulav1.GetActor, r *mobulav1.Repl
 	defer cancel()
 	q = &mobulav1.GetActor{Name: q.GetName(), Namespace: cmp.Or(q.GetNamespace(), s.job.namespace), ActorId: q.GetActorId()}
 	var deadSince time.Time
-	for retry := backoff.New(nameRetry, reresolvePause); ; {
-		aid, record, awaitsClaim, err := ar.readActor(q)
+	for retry := backoff.New(nameRetry, lookupPause); ; {
+		aid, record, err := ar.readActor(q)
 		switch {
 		case err != nil:
 			return err
@@ -63,7 +66,7 @@ func (ar *actorResolver) find(s *session, q *mobulav1.GetActor, r *mobulav1.Repl
 			if deadSince.IsZero() {
 				deadSince = time.Now()
 			}
-			if !ar.mayTakeOver(aid) && (!awaitsClaim || time.Since(deadSince) > ar.limits.answer) { // No node may be able to run it.
+			if !ar.mayTakeOver(aid) && (!record.GetWaiting() || time.Since(deadSince) > ar.limits.answer) { // No node may be able to run it.
 				r.Error = deadActorError(aid, record)
 				return nil
 			}
@@ -80,13 +83,12 @@ func (ar *actorResolver) find(s *session, q *mobulav1.GetActor, r *mobulav1.Repl
 	}
 }
 
-// readActor returns the control plane's record of the actor that a lookup names, or nil. awaitsClaim says that the actor is dead, and that
-// any node may restart it.
-func (ar *actorResolver) readActor(q *mobulav1.GetActor) (aid id.Actor, record *mobulav1.ActorRecord, awaitsClaim bool, err error) {
+// readActor returns the control plane's record of the actor that a lookup names, or nil.
+func (ar *actorResolver) readActor(q *mobulav1.GetActor) (aid id.Actor, record *mobulav1.ActorRecord, err error) {
 	ctx, cancel := context.WithTimeout(backoff.UntilDeadline(ar.ctx), ar.limits.answer)
 	defer cancel()
 	if err := ar.recorder.Flush(ctx); err != nil { // After that, new actors have their names, and dead actors have freed theirs.
-		return aid, nil, false, err
+		return aid, nil, err
 	}
 	key := &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NAMES, Namespace: q.GetNamespace(), Name: q.GetName()}
 	if len(q.GetActorId()) > 0 {
@@ -94,13 +96,10 @@ func (ar *actorResolver) readActor(q *mobulav1.GetActor) (aid id.Actor, record *
 	}
 	found, err := readRecord(ctx, ar.shared, key)
 	if record = cmp.Or(found.GetActor(), found.GetName().GetActor()); record == nil {
-		return aid, nil, false, err
+		return aid, nil, err
 	}
-	if aid, err = id.FromBytes[id.Actor](record.GetActorId()); err != nil || record.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
-		return aid, record, false, err
-	}
-	spec, err := readKey(ctx, ar.shared, keyspace.DurableActors, aid.String())
-	return aid, record, spec != nil && record.GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, err
+	aid, err = id.FromBytes[id.Actor](record.GetActorId())
+	return aid, record, err
 }
 
 // deadActorError returns the error of a lookup that has found a dead actor.
@@ -238,6 +237,28 @@ func (ar *actorResolver) onHandleReceived(s *session, l *link, q *mobulav1.GetAc
 	}
 	ar.remote.dropTemporaryHolds()
 	ar.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: handle[:]}) // The reply came with a hold.
+}
+
+// onFoundAt records that a peer has returned a handle for a name. If the handle has no link, it is held at that peer from now on.
+func (ar *actorResolver) onFoundAt(l *link, o *ownership.Object, name *mobulav1.GetActor, found *mobulav1.ActorFound) {
+	b, ok := o.Producer.(*borrowedObject)
+	if !ok {
+		return
+	}
+	options := found.GetTemplate().GetOptions()
+	if b.found = found; options.GetLifetime() == mobulav1.Lifetime_LIFETIME_DETACHED {
+		b.name = name
+	}
+	if ar.remote.get(o.ID) != nil {
+		return
+	}
+	action := b.upstreamFound(l.ref())
+	ar.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_HOLD, &mobulav1.Hold{ObjectIds: o.ID[:]})
+	ar.remote.trackLent(l, o, true)
+	ar.remote.requestFromOwner(o)
+	if action == ownertransfer.KillActor {
+		ar.remoteActors.killAt(l, o.ID.Task())
+	}
 }
 
 // found returns the answer to a lookup of the actor. It returns nil for a remote actor that nobody on this node has looked up.

@@ -77,8 +77,8 @@ func (s *session) openAsPeer(l *link) {
 	s.flow.grant(creditCount)
 }
 
-// inheritLogs makes the session get the workers' output if the session that it replaces did.
-func (s *session) inheritLogs(replaced *session) { s.wantsLogs = replaced.wantsLogs }
+// inheritLogs makes the session get the workers' output if the session that it replaces did. That session may be nil.
+func (s *session) inheritLogs(replaced *session) { s.wantsLogs = replaced != nil && replaced.wantsLogs }
 
 // raisePushCredit applies the client's credit for pushed results. Credit is a total, so it never decreases.
 func (s *session) raisePushCredit(total uint64) {

@@ -11,7 +11,7 @@ import (
 )
 
 // nodeWatcher follows the control plane's table of nodes. When a node is declared dead, it closes the links to that node, warns the
-// drivers, and starts the search for durable actors that have lost their node. It is needed because an idle connection to a machine that
+// drivers, and starts the renewal of holds. It is needed because an idle connection to a machine that
 // is frozen or disconnected can stay open indefinitely.
 //
 // It has no state. run and watch run on one background goroutine, without the lock.
@@ -20,7 +20,6 @@ type nodeWatcher struct {
 	loop    *eventLoop
 	jobs    *jobTable
 	peers   *peerLinks
-	durable *durableActors
 	groups  *groupDirectory
 	settler *deathSettler
 	renewer *holdRenewer
@@ -89,9 +88,6 @@ func (nw *nodeWatcher) apply(events []*mobulav1.RecordEvent, complete bool) {
 		nw.renewer.onDeath()
 	}
 	nw.settler.onNodeRecords(records, complete)
-	if epochEnded { // Durable actors may be ownerless.
-		nw.loop.goBackground(nw.durable.claimAllOwnerless)
-	}
 }
 
 // warnDrivers warns the drivers on this node that another node is dead, unless that node has exited gracefully.

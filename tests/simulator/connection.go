@@ -62,7 +62,7 @@ func (wr *wiring) checkOneConnection(c *connection, end int, first wire.Frame) {
 		switch {
 		case other == c || i < 0 || other.nodes[1-i] != c.nodes[1-end]:
 		case !hello && other.used[i] && other.ends[i].Open():
-			wr.history.report(twoConnections, nil, nil, "%v has two connections to %v", c.nodes[end], c.nodes[1-end])
+			wr.history.report(twoConnections, nil, "%v has two connections to %v", c.nodes[end], c.nodes[1-end])
 		case hello && other.used[i]:
 			wr.history.counts[redial]++
 		case hello && other.greeted && other.closed == 0:

@@ -31,13 +31,13 @@ func (h *history) checkDeadSender(sender *node, before, after *state.View) {
 	for _, x := range h.works {
 		if in := x.liveIncarnation(); in != nil && !in.process.node.isDown() && h.mustRun(x) && h.isHeld(x) {
 			if was, is := actorRecord(before, x), actorRecord(after, x); isLive(was) && (!isLive(is) || was.GetIncarnation() != is.GetIncarnation()) {
-				h.report(deadNodeKills, x, nil, "%v has recorded the death of %v, which runs in %s", sender, x, in.process.name)
+				h.report(deadNodeKills, x, "%v has recorded the death of %v, which runs in %s", sender, x, in.process.name)
 				x.broken = true
 				return
 			}
 		}
 	}
-	h.report(deadNodeWrites, nil, nil, "the commands of %v have been applied", sender)
+	h.report(deadNodeWrites, nil, "the commands of %v have been applied", sender)
 }
 
 // noteDeaths records which epochs are dead according to a message that a node has received from a watch.
@@ -61,7 +61,7 @@ func (h *history) knowsDead(n, peer *node) bool {
 // checkLease is called when a node sends something to the servers or to a peer.
 func (h *history) checkLease(n *node, what string) {
 	if n.leaseEnded != 0 && n.leaseEnded < h.clock.Now() {
-		h.report(sendsAfterLease, nil, nil, "%v sends %s", n, what)
+		h.report(sendsAfterLease, nil, "%v sends %s", n, what)
 	}
 }
 
@@ -73,7 +73,7 @@ func (h *history) checkWrite(n, peer *node, data []byte) {
 	}
 	for frame := range network.Frames(data) {
 		if kind := kindOf(frame); wire.Frame(frame).Channel() != 0 || kind != mobulav1.FrameKind_FRAME_KIND_HELLO && kind != mobulav1.FrameKind_FRAME_KIND_REFUSED {
-			h.report(deadNodeIsHeard, nil, nil, "%v sends %v to %v", n, kind, peer)
+			h.report(deadNodeIsHeard, nil, "%v sends %v to %v", n, kind, peer)
 		}
 	}
 }
@@ -91,6 +91,6 @@ func (h *history) checkReceipt(n, peer *node, data []byte) {
 		h.counts[welcomeOfDeadNode]++
 	case mobulav1.FrameKind_FRAME_KIND_REFUSED:
 	default:
-		h.report(deadNodeIsHeard, nil, nil, "%v reads %v from %v", n, kind, peer)
+		h.report(deadNodeIsHeard, nil, "%v reads %v from %v", n, kind, peer)
 	}
 }

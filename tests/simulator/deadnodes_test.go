@@ -1,7 +1,6 @@
 package simulator
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -32,7 +31,7 @@ var forwarding = []scenario.Job{{Node: 1, Script: []scenario.Op{
 	{ID: 3, Kind: scenario.Get, Target: 2},
 }}}
 
-// Each scenario must have its race under some schedule, and no unexpected violation under any.
+// Each scenario must have its race under some schedule, and no violation under any.
 func TestADeadNodeChangesNothing(t *testing.T) {
 	t.Parallel()
 	const long = 2 * scenario.Lease
@@ -64,9 +63,9 @@ func TestADeadNodeChangesNothing(t *testing.T) {
 				s := &scenario.Scenario{Seed: seed, Nodes: 4, Jobs: c.jobs, Faults: []scenario.Fault{c.fault}}
 				outcome, _ := r.run(s, Silent)
 				races += outcome.Counts[c.race]
-				if i := slices.IndexFunc(outcome.Violations, func(v Violation) bool { return v.Cause == nil }); i >= 0 {
+				if len(outcome.Violations) > 0 {
 					_, trace := r.run(s, Messages)
-					t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[i].Symptom, outcome.Violations[i].Text, s, trace)
+					t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom, outcome.Violations[0].Text, s, trace)
 				}
 			}
 			if races == 0 {

@@ -10,7 +10,7 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
-// raceCase is a scripted race on four nodes. It must violate no invariant, not even for an expected cause.
+// raceCase is a scripted race on four nodes. It must violate no invariant.
 type raceCase struct {
 	jobs   []scenario.Job
 	faults []scenario.Fault
@@ -150,7 +150,13 @@ var raceCases = map[string]raceCase{
 
 func TestRacesOfCallsKillsAndRetries(t *testing.T) {
 	t.Parallel()
-	for name, c := range raceCases {
+	runRaces(t, raceCases)
+}
+
+// runRaces runs each case under five schedules.
+func runRaces(t *testing.T, cases map[string]raceCase) {
+	t.Helper()
+	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := newRunner(t)

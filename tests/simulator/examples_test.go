@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -16,7 +15,6 @@ import (
 // example is a shrunk scenario in testdata. Any change of the product can change its schedule, so the tests try many schedules.
 type example struct {
 	Symptom  Symptom
-	Cause    string // empty if the violation was unexpected
 	Scenario *scenario.Scenario
 }
 
@@ -26,9 +24,6 @@ var zeroField = regexp.MustCompile(`"\w+":(0|false|null|""|\[\]),|,"\w+":(0|fals
 func saveExample(t *testing.T, dir string, s *scenario.Scenario, v Violation) {
 	t.Helper()
 	e, name := example{Symptom: v.Symptom, Scenario: s}, string(v.Symptom)
-	if v.Cause != nil {
-		e.Cause, name = v.Cause.Name, fmt.Sprintf("step %s %s, invariant %.1s, seed %d", v.Cause.Step, v.Cause.Name, v.Symptom, s.Seed)
-	}
 	encoded, err := json.Marshal(e)
 	must(err)
 	encoded = zeroField.ReplaceAll(zeroField.ReplaceAll(encoded, []byte("$3")), []byte("$3"))
@@ -61,56 +56,20 @@ func readExamples(t *testing.T, dir string) map[string]example {
 	return examples
 }
 
-// search runs an example under some schedules, and returns the first scenario with a violation that passes a test, or nil.
-func (r *runner) search(e example, schedules uint64, test func(Violation) bool) (*scenario.Scenario, Violation) {
-	for i := range schedules {
-		s := *e.Scenario
-		s.Seed += i
-		outcome, _ := r.run(&s, Silent)
-		if at := slices.IndexFunc(outcome.Violations, test); at >= 0 {
-			return &s, outcome.Violations[at]
-		}
-	}
-	return nil, Violation{}
-}
-
 func TestFixedFaultsStayFixed(t *testing.T) {
 	t.Parallel()
 	for name, e := range readExamples(t, "testdata/fixed") {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := newRunner(t)
-			if s, v := r.search(e, 40, func(v Violation) bool { return v.Symptom == e.Symptom || v.Cause == nil }); s != nil {
-				_, trace := r.run(s, Messages)
-				t.Errorf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", v.Symptom, v.Text, s, trace)
+			for i := range uint64(40) {
+				s := *e.Scenario
+				s.Seed += i
+				if outcome, _ := r.run(&s, Silent); len(outcome.Violations) > 0 {
+					_, trace := r.run(&s, Messages)
+					t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom, outcome.Violations[0].Text, &s, trace)
+				}
 			}
 		})
-	}
-}
-
-// This test also shows that the invariants can fail.
-func TestExpectedFailuresStillFail(t *testing.T) {
-	t.Parallel()
-	for name, e := range readExamples(t, "testdata/expected") {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			same := func(v Violation) bool { return v.Symptom == e.Symptom && v.Cause != nil && v.Cause.Name == e.Cause }
-			if s, _ := newRunner(t).search(e, 1000, same); s == nil {
-				t.Errorf("no schedule violates invariant %s, because %s. If that is fixed, move the example to testdata/fixed, and delete the cause", e.Symptom, e.Cause)
-			}
-		})
-	}
-}
-
-func TestEveryCauseHasAnExample(t *testing.T) {
-	t.Parallel()
-	shown := make(map[string]bool)
-	for _, e := range readExamples(t, "testdata/expected") {
-		shown[e.Cause] = true
-	}
-	for _, c := range Causes {
-		if !shown[c.Name] {
-			t.Errorf("testdata/expected has no example in which %s", c.Name)
-		}
 	}
 }

@@ -60,7 +60,7 @@ func (w *world) groupRecords(fail failure) {
 		record := groupRecord(view, x)
 		if record == nil || record.GetRemoved() {
 			if h.reasonToStop(x) == "" && x.created && (x.op.Detached || !isClosed(view, record.GetJobId())) {
-				fail(groupIsRemoved, x, nil, "%v must exist, and its record is {%v}", x, record)
+				fail(groupIsRemoved, x, "%v must exist, and its record is {%v}", x, record)
 			}
 			continue
 		}
@@ -69,25 +69,25 @@ func (w *world) groupRecords(fail failure) {
 		}
 		mayOutlive := slices.ContainsFunc(x.parent.process.runs, (*run).outlivesDriver) // A request does not say which work of a process has sent it.
 		if x.job.exited != 0 && !x.outlivesDriver && !slices.ContainsFunc(h.works, keeps) && !mayOutlive {
-			fail(survivesDriver, x, nil, "%v is not recorded as removed", x)
+			fail(survivesDriver, x, "%v is not recorded as removed", x)
 		}
 		bundles := 0
 		for _, host := range record.GetHosts() {
 			n := find(host.GetNode())
 			if n == nil || !host.GetReady() {
-				fail(wrongGroupRecord, x, nil, "%v has the host {%v}", x, host)
+				fail(wrongGroupRecord, x, "%v has the host {%v}", x, host)
 			}
 			bundles, reserved[n] = bundles+len(host.GetBundles()), reserved[n]+int64(len(host.GetBundles()))*slotsPerBundle*resource.Unit
 		}
 		if find(record.GetManager()) == nil || bundles != x.op.Bundles {
-			fail(wrongGroupRecord, x, nil, "%v has the record {%v}", x, record)
+			fail(wrongGroupRecord, x, "%v has the record {%v}", x, record)
 		}
 	}
 	for _, n := range live {
 		free, _ := n.manager.Membership().Load()
 		i := slices.IndexFunc(free, func(q *mobulav1.Quantity) bool { return q.GetName() == slots })
 		if used := slotsPerNode*resource.Unit - free[i].GetUnits(); used != reserved[n] {
-			fail(wrongGroupRecord, nil, nil, "%v has reserved %d slots, and the records say %d", n, used/resource.Unit, reserved[n]/resource.Unit)
+			fail(wrongGroupRecord, nil, "%v has reserved %d slots, and the records say %d", n, used/resource.Unit, reserved[n]/resource.Unit)
 		}
 	}
 }

@@ -31,7 +31,7 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 	if x.op.Kind == scenario.Group {
 		return when(kind == mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE && h.disturbed(reader, x.at, h.clock.Now()), "there is no majority")
 	}
-	if kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && x.parent.cancelled && reader == x.owner() && len(closedLinks(h, h.clock.Now())) > 0 {
+	if kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && x.parent.cancelled && reader == x.owner() && h.hasLostALink() {
 		return "the attempt that has submitted it was cancelled after a link had closed"
 	}
 	if in := x.parent.incarnation; kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && in != nil && in.ended != 0 && x.op.Kind == scenario.Task && len(x.runs) == 0 &&
@@ -71,6 +71,13 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 		return h.reasonToFailCall(x, kind)
 	}
 	return ""
+}
+
+// hasLostALink reports whether a session between two nodes has closed, or one of its nodes is down.
+func (h *history) hasLostALink() bool {
+	return slices.ContainsFunc(h.links, func(l *link) bool {
+		return l.closed != 0 || slices.ContainsFunc(l.nodes[:], func(n *node) bool { return n.lost != 0 || n.declaredDead != 0 || n.exited != 0 })
+	})
 }
 
 func when(condition bool, reason string) string {

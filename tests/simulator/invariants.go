@@ -19,17 +19,17 @@ func (h *history) checkStart(r *run) {
 	case scenario.Call:
 		h.checkOrder(r)
 		if slices.ContainsFunc(x.runs, func(earlier *run) bool { return earlier.incarnation == r.incarnation && earlier.isRunning() }) {
-			h.report(attemptsOverlap, x, r, "%v starts while an earlier attempt still runs", r)
+			h.report(attemptsOverlap, x, "%v starts while an earlier attempt still runs", r)
 		}
 		if runs := len(x.runs) + 1; runs > 1+x.op.Retries {
-			h.report(callRunsTooOften, x, r, "call %v with %d retries starts for the %s time", x, x.op.Retries, ordinal(runs))
+			h.report(callRunsTooOften, x, "call %v with %d retries starts for the %s time", x, x.op.Retries, ordinal(runs))
 		}
 	default: // A task uses no retry if it dies together with others.
 		counted := func(earlier *run) bool {
 			return earlier.finished != 0 || earlier.process.worker.isolated || earlier.process.end == withNode
 		}
 		if runs := count(x.runs, counted) + 1; runs > 1+x.op.Retries {
-			h.report(taskRunsTooOften, x, r, "task %v with %d retries starts for the %s time", x, x.op.Retries, ordinal(runs))
+			h.report(taskRunsTooOften, x, "task %v with %d retries starts for the %s time", x, x.op.Retries, ordinal(runs))
 		}
 	}
 }
@@ -44,19 +44,19 @@ func (h *history) checkIncarnation(r *run) {
 		return
 	}
 	if old := x.liveIncarnation(); old != nil && !old.isStopping() {
-		h.report(twoIncarnations, x, r, "%v starts while it still runs in %s", r, old.process.name)
+		h.report(twoIncarnations, x, "%v starts while it still runs in %s", r, old.process.name)
 	}
 	// A drain uses no restart. Neither does a restart that the lost node may not have recorded.
 	counted := func(in *incarnation) bool { return !in.process.node.draining && !in.process.node.isLost() }
 	if count(x.incarnations, counted) > x.op.Retries || x.op.Retries == 0 && len(x.incarnations) > 0 {
-		h.report(tooManyRestarts, x, r, "actor %v with %d restarts starts for the %s time", x, x.op.Retries, ordinal(len(x.incarnations)+1))
+		h.report(tooManyRestarts, x, "actor %v with %d restarts starts for the %s time", x, x.op.Retries, ordinal(len(x.incarnations)+1))
 	}
 	if x.op.Name == "" {
 		return
 	}
 	for _, other := range h.named(x.op.Name) {
 		if other != x && other.liveIncarnation() != nil && h.mustRun(other) && h.isHeld(other) {
-			h.report(twoWithOneName, other, r, "%v starts with the name of %v, which still runs", r, other)
+			h.report(twoWithOneName, other, "%v starts with the name of %v, which still runs", r, other)
 		}
 	}
 }
@@ -73,7 +73,7 @@ func (h *history) checkOrder(r *run) {
 	}
 	for _, other := range in.started {
 		if other.parent.process == x.parent.process && (other.handle == x.handle || !x.unresolved) && other.sequence > x.sequence && !in.actor.op.Concurrent {
-			h.report(outOfOrder, x, r, "call %v starts after %v, which %s has made later", x, other, x.parent.process.name)
+			h.report(outOfOrder, x, "call %v starts after %v, which %s has made later", x, other, x.parent.process.name)
 		}
 	}
 	in.started = append(in.started, x)
@@ -96,7 +96,7 @@ func (h *history) checkStop(in *incarnation) {
 	if x.job.exited != 0 && !x.op.Detached {
 		symptom = stopsWithDriver
 	}
-	h.report(symptom, x, nil, "%v stops actor %v", p.node, x)
+	h.report(symptom, x, "%v stops actor %v", p.node, x)
 	x.broken = true
 }
 
@@ -152,7 +152,7 @@ func (h *history) checkError(x *work, reader *run, e *mobulav1.ErrorValue) {
 		return
 	}
 	if len(x.runs) > 0 && x.op.Items == 0 && e.GetExecution() == mobulav1.Execution_EXECUTION_NOT_EXECUTED {
-		h.report(hasRun, x, reader, "%v has run, and %v gets %s", x, reader, describe(e)).err = e
+		h.report(hasRun, x, "%v has run, and %v gets %s", x, reader, describe(e))
 	}
 	if reason := h.allows(x, reader.process.node, e.GetKind()); reason != "" {
 		h.counts["allowed error: "+reason]++
@@ -166,13 +166,13 @@ func (h *history) checkError(x *work, reader *run, e *mobulav1.ErrorValue) {
 		symptom = groupFails
 	default:
 	}
-	h.report(symptom, x, reader, "%v gets an error for %v: %s", reader, x, describe(e)).err = e
+	h.report(symptom, x, "%v gets an error for %v: %s", reader, x, describe(e))
 }
 
 // checkStreamEnd is called when a stream has ended without an error.
 func (h *history) checkStreamEnd(x *work, reader *run, items uint32) {
 	if int(items) != x.op.Items && h.continues(reader) {
-		h.report(streamGap, x, reader, "%v gets the end of %v after %d of %d items", reader, x, items, x.op.Items)
+		h.report(streamGap, x, "%v gets the end of %v after %d of %d items", reader, x, items, x.op.Items)
 	}
 }
 
@@ -188,7 +188,7 @@ func (h *history) checkFailedLookup(name string, reader *run, asked time.Duratio
 		if e.GetKind() == mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE && (h.disturbed(at, asked, h.clock.Now()) || h.partitioned(at, host) || host.isDown()) {
 			continue
 		}
-		h.report(lookupFails, x, reader, "%v does not find %v: %s", reader, x, describe(e)).err = e
+		h.report(lookupFails, x, "%v does not find %v: %s", reader, x, describe(e))
 	}
 }
 

@@ -154,7 +154,7 @@ func (w *world) orphans(fail failure) {
 	}
 	for _, x := range h.works {
 		if len(x.runs) > 0 && x.op.Kind != scenario.Call && x.isUnfinished() && h.mustStopOrphan(x) && !reached[x] {
-			fail(orphanRuns, x, nil, "%v still runs", x.runs[len(x.runs)-1])
+			fail(orphanRuns, x, "%v still runs", x.runs[len(x.runs)-1])
 		}
 	}
 }
@@ -169,6 +169,6 @@ func (h *history) checkCancellation(r *run) {
 	if x.abandoned != "" {
 		h.counts["stopped orphan"]++
 	} else if h.reasonToStop(x) == "" && x.job.exited == 0 && len(h.partitions) == 0 && !slices.ContainsFunc(h.nodes, (*node).isDown) {
-		h.report(liveWorkStops, x, r, "%v is stopped", r)
+		h.report(liveWorkStops, x, "%v is stopped", r)
 	}
 }

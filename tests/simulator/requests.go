@@ -121,7 +121,7 @@ func (s *script) findActor(op *scenario.Op) {
 	}
 	x := s.history.byID[id.Task(reply.GetActor().GetActorId())]
 	if x.op.Name != op.Name {
-		s.history.report(wrongValue, x, s.run, "%v has got %v as the actor %q", s.run, x, op.Name)
+		s.history.report(wrongValue, x, "%v has got %v as the actor %q", s.run, x, op.Name)
 	}
 	s.process.adopt(x.id.Object(0))
 	s.assign(s.vars, op.ID, &ref{work: x, held: true})

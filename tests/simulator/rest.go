@@ -17,7 +17,7 @@ import (
 // restCheck is an invariant that must hold some time after the last fault. It calls fail for each thing that is not yet as it should be.
 type restCheck func(fail failure)
 
-type failure func(symptom Symptom, x *work, r *run, format string, args ...any)
+type failure func(symptom Symptom, x *work, format string, args ...any)
 
 // checkAtRest waits until some invariants hold together, and reports those that do not hold in time.
 func (w *world) checkAtRest(limit time.Duration, checks ...restCheck) {
@@ -25,16 +25,14 @@ func (w *world) checkAtRest(limit time.Duration, checks ...restCheck) {
 	if w.await(limit, func() bool {
 		holds := true
 		for _, check := range checks {
-			check(func(symptom Symptom, x *work, _ *run, _ string, _ ...any) { holds = holds && h.hasReported(symptom, x) })
+			check(func(symptom Symptom, x *work, _ string, _ ...any) { holds = holds && h.hasReported(symptom, x) })
 		}
 		return holds
 	}) {
 		return
 	}
 	for _, check := range checks {
-		check(func(symptom Symptom, x *work, r *run, format string, args ...any) {
-			h.report(symptom, x, r, format, args...)
-		})
+		check(h.report)
 	}
 }
 
@@ -52,7 +50,7 @@ func (w *world) hangs(fail failure) {
 		waiting = first
 	}
 	for _, r := range waiting {
-		fail(hang, r.waiting.work, r, "%v has waited since %v in %v", r, r.waiting.since, r.waiting.op)
+		fail(hang, r.waiting.work, "%v has waited since %v in %v", r, r.waiting.since, r.waiting.op)
 	}
 }
 
@@ -63,9 +61,9 @@ func (w *world) survivors(fail failure) {
 			continue
 		}
 		if in := x.liveIncarnation(); in != nil {
-			fail(survivesDriver, x, nil, "actor %v still runs in %s", x, in.process.name)
+			fail(survivesDriver, x, "actor %v still runs in %s", x, in.process.name)
 		} else if i := slices.IndexFunc(x.runs, (*run).isRunning); i >= 0 {
-			fail(survivesDriver, x, x.runs[i], "%v still runs", x.runs[i])
+			fail(survivesDriver, x, "%v still runs", x.runs[i])
 		}
 	}
 }
@@ -80,9 +78,9 @@ func (w *world) staleRecords(fail failure) {
 		in, record := x.liveIncarnation(), actorRecord(view, x)
 		alive := record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_ALIVE
 		if in != nil && (!alive || !proto.Equal(record.GetNode(), in.process.node.ref)) {
-			fail(wrongRecord, x, nil, "%v runs in %s, and its record says %v on %x", x, in.process.name, record.GetStatus(), record.GetNode().GetNodeId())
+			fail(wrongRecord, x, "%v runs in %s, and its record says %v on %x", x, in.process.name, record.GetStatus(), record.GetNode().GetNodeId())
 		} else if in == nil && alive {
-			fail(wrongRecord, x, nil, "%v does not run, and its record says %v on %x", x, record.GetStatus(), record.GetNode().GetNodeId())
+			fail(wrongRecord, x, "%v does not run, and its record says %v on %x", x, record.GetStatus(), record.GetNode().GetNodeId())
 		}
 	}
 }
@@ -93,7 +91,7 @@ func (w *world) leftovers(fail failure) {
 	for _, x := range h.works {
 		if in := x.liveIncarnation(); in != nil && x.op.Detached {
 			if x.stopped != 0 { // Otherwise the lookup has failed, which is judged by itself.
-				fail(survivesKill, x, nil, "actor %v still runs in %s", x, in.process.name)
+				fail(survivesKill, x, "actor %v still runs in %s", x, in.process.name)
 			}
 			return // Its job remains with it.
 		}
@@ -105,37 +103,37 @@ func (w *world) leftovers(fail failure) {
 				left = append(left, fmt.Sprintf("%v: %s.", n, text))
 			}
 			for e := range view.Effects(n.ref.GetNodeId(), 0) {
-				fail(leftInRecords, nil, nil, "%v has not acknowledged its effect %s", n, variantName(e.GetKind()))
+				fail(leftInRecords, nil, "%v has not acknowledged its effect %s", n, variantName(e.GetKind()))
 			}
 		}
 	}
 	if len(left) > 0 {
 		text := strings.Join(left, " ")
 		named := filter(h.works, func(x *work) bool { return strings.Contains(text, x.id.String()) })
-		fail(leftOnNode, append(named, nil)[0], nil, "%s", text)
+		fail(leftOnNode, append(named, nil)[0], "%s", text)
 		return // The records of what is left on a node are no further violation.
 	}
 	for r := range w.records(mobulav1.Table_TABLE_JOBS) {
 		if r.GetJob().GetStatus() == mobulav1.JobStatus_JOB_STATUS_RUNNING {
-			fail(leftInRecords, nil, nil, "job %x is recorded as running", r.GetJob().GetJobId())
+			fail(leftInRecords, nil, "job %x is recorded as running", r.GetJob().GetJobId())
 		}
 	}
 	for r := range w.records(mobulav1.Table_TABLE_ACTORS) {
 		if a := r.GetActor(); isLive(a) {
-			fail(leftInRecords, h.byID[id.Task(a.GetActorId())], nil, "actor %x is recorded as %v", a.GetActorId(), a.GetStatus())
+			fail(leftInRecords, h.byID[id.Task(a.GetActorId())], "actor %x is recorded as %v", a.GetActorId(), a.GetStatus())
 		}
 	}
 	for r := range w.records(mobulav1.Table_TABLE_GROUPS) {
 		if g := r.GetGroup(); !g.GetRemoved() {
-			fail(leftInRecords, h.byID[id.Task(g.GetGroupId())], nil, "the placement group %x is not recorded as removed", g.GetGroupId())
+			fail(leftInRecords, h.byID[id.Task(g.GetGroupId())], "the placement group %x is not recorded as removed", g.GetGroupId())
 		}
 	}
 	for r := range w.records(mobulav1.Table_TABLE_LINEAGE) {
-		fail(leftInRecords, h.byID[id.Task(r.GetLineage().GetTaskId())], nil, "%x has a lineage record", r.GetLineage().GetTaskId())
+		fail(leftInRecords, h.byID[id.Task(r.GetLineage().GetTaskId())], "%x has a lineage record", r.GetLineage().GetTaskId())
 	}
 	for r := range w.records(mobulav1.Table_TABLE_KEYS) {
 		task, _ := id.Parse[id.Task](r.GetKey().GetKey()) // Not every key names some work.
-		fail(leftInRecords, h.byID[task], nil, "the key %s is left in %s", r.GetKey().GetKey(), r.GetKey().GetNamespace())
+		fail(leftInRecords, h.byID[task], "the key %s is left in %s", r.GetKey().GetKey(), r.GetKey().GetNamespace())
 	}
 }
 

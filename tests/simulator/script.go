@@ -159,7 +159,7 @@ func (s *script) get(op *scenario.Op, r *ref) {
 		}
 		r.items++
 		if item, ok := s.fetch(x, next); ok && item != r.items {
-			s.history.report(streamGap, x, s.run, "%v has got item %d of %v instead of item %d", s.run, item, x, r.items)
+			s.history.report(streamGap, x, "%v has got item %d of %v instead of item %d", s.run, item, x, r.items)
 		}
 		p.send(mobulav1.FrameKind_FRAME_KIND_CONSUMED, &mobulav1.Consumed{ObjectId: end[:], Items: uint64(r.items)})
 	}

@@ -24,7 +24,7 @@ var (
 	processes = flag.Int("processes", 1, "how many seeds run at a time")
 	detail    = flag.Int("detail", int(Events), "the detail of traces: 1 for events, 2 for the messages between nodes, 3 for all frames")
 	reports   = flag.Int("reports", 3, "how many failures to shrink and print; the others are only listed")
-	explain   = flag.String("explain", "", "print the failures whose line in the summary contains this text, also if they are expected")
+	explain   = flag.String("explain", "", "print only the failures whose line in the summary contains this text")
 	save      = flag.String("save", "", "the directory in which to save the shrunk scenarios as examples")
 )
 
@@ -86,12 +86,7 @@ func TestAMissingFolderForExamplesIsCreated(t *testing.T) {
 }
 
 // title is what a violation is counted under.
-func title(v Violation) string {
-	if v.Cause == nil {
-		return fmt.Sprintf("UNEXPECTED: invariant %s", v.Symptom)
-	}
-	return fmt.Sprintf("step %s, %s: invariant %s", v.Cause.Step, v.Cause.Name, v.Symptom)
-}
+func title(v Violation) string { return "invariant " + string(v.Symptom) }
 
 // report shrinks a scenario for as long as it has a violation of the same kind, and describes that violation.
 func (r *runner) report(s *scenario.Scenario, v Violation) string {
@@ -142,13 +137,11 @@ func TestSeeds(t *testing.T) { //nolint:paralleltest // It measures the rate of 
 	for i, outcome := range outcomes {
 		seed := *firstSeed + uint64(i)
 		for _, v := range sum.add(seed, outcome) {
-			if wanted := *explain == "" && v.Cause == nil || *explain != "" && strings.Contains(title(v), *explain); wanted && reported < *reports {
+			if strings.Contains(title(v), *explain) && reported < *reports {
 				reported++
 				fmt.Println(reporter.report(scenario.Generate(seed), v))
 			}
-			if v.Cause == nil {
-				t.Errorf("seed %d violates invariant %s: %s", seed, v.Symptom, v.Text)
-			}
+			t.Errorf("seed %d violates invariant %s: %s", seed, v.Symptom, v.Text)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(sum.seeds)) {

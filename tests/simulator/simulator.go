@@ -6,7 +6,7 @@
 // drivers and workers that run the scripts of a scenario (process.go, worker.go, script.go).
 //
 // These parts write what happens into a history (history.go). The invariants read the history (invariants.go), and guarantees.go says which
-// errors it allows. expected.go lists the causes of today's violations.
+// errors it allows.
 //
 // No goroutine is preempted during a run (package seeded), so the package has no locks.
 package simulator
@@ -72,7 +72,7 @@ func Run(t *testing.T, s *scenario.Scenario, detail Detail, trace io.Writer) (ou
 			w := newWorld(s, detail, trace)
 			w.play()
 			outcome = Outcome{
-				Violations: w.history.explainViolations(), Counts: w.history.counts,
+				Violations: w.history.namedViolations(), Counts: w.history.counts,
 				Steps: w.clock.Steps, Digest: w.clock.Digest, Elapsed: w.clock.Now(),
 			}
 			w.close()

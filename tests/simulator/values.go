@@ -97,7 +97,7 @@ func (s *script) unpack(x *work, v *mobulav1.Value) (item uint32) {
 	}
 	c, refs := decodeContents(data), v.GetRefs()
 	if c.origin != x.number || len(refs) != id.ObjectSize*count(c.inside, func(e entry) bool { return e.held }) {
-		s.history.report(wrongValue, x, s.run, "%v has got %x, with the refs %x, as the value of %v", s.run, data, refs, x)
+		s.history.report(wrongValue, x, "%v has got %x, with the refs %x, as the value of %v", s.run, data, refs, x)
 		return 0
 	}
 	for _, e := range c.inside {

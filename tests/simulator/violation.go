@@ -3,9 +3,6 @@ package simulator
 import (
 	"fmt"
 	"slices"
-	"time"
-
-	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
 // Symptom is a way in which an invariant can fail. It starts with the invariant's number in docs/internals/simulator.md.
@@ -49,38 +46,32 @@ const (
 type Violation struct {
 	Symptom Symptom
 	Text    string
-	// Cause is nil unless the violation is an expected failure.
-	Cause *Cause
 }
 
-// violation has the evidence from which a cause is recognized.
+// violation is a Violation whose text still has ids instead of names.
 type violation struct {
 	symptom Symptom
 	text    string
-	at      time.Duration
-	work    *work                // may be nil
-	run     *run                 // the script that has noticed it; may be nil
-	err     *mobulav1.ErrorValue // may be nil
+	work    *work // may be nil
 }
 
 // report records a violation, unless the same work has had that symptom before.
-func (h *history) report(symptom Symptom, x *work, r *run, format string, args ...any) *violation {
-	v := &violation{symptom: symptom, text: fmt.Sprintf(format, args...), at: h.clock.Now(), work: x, run: r}
+func (h *history) report(symptom Symptom, x *work, format string, args ...any) {
 	if !h.closed && !h.hasReported(symptom, x) {
+		v := &violation{symptom: symptom, text: fmt.Sprintf(format, args...), work: x}
 		h.violations = append(h.violations, v)
 		h.event("VIOLATION of invariant %s: %s", symptom, v.text)
 	}
-	return v
 }
 
 func (h *history) hasReported(symptom Symptom, x *work) bool {
 	return slices.ContainsFunc(h.violations, func(v *violation) bool { return v.symptom == symptom && v.work == x })
 }
 
-// explainViolations returns the violations with their causes. It runs at the end, when the history has all the evidence.
-func (h *history) explainViolations() (found []Violation) {
+// namedViolations returns the violations with the names of the trace.
+func (h *history) namedViolations() (found []Violation) {
 	for _, v := range h.violations {
-		found = append(found, Violation{Symptom: v.symptom, Text: h.trace.withNames(v.text), Cause: causeOf(h, v)})
+		found = append(found, Violation{Symptom: v.symptom, Text: h.trace.withNames(v.text)})
 	}
 	return found
 }

@@ -28,6 +28,7 @@ extra:
     tests/bench/results/simulation.md: benchmarks/simulation.md
     tests/bench/results/latency.md: benchmarks/latency.md
     tests/bench/results/handles.md: benchmarks/handles.md
+    tests/bench/results/spot.md: benchmarks/spot.md
     tests/bench/results/transfers.md: benchmarks/transfers.md
     tests/bench/results/sharing.md: benchmarks/sharing.md
     tests/bench/results/remote.md: benchmarks/remote.md
@@ -220,6 +221,7 @@ nav:
           - benchmarks/simulation.md
           - benchmarks/latency.md
           - benchmarks/handles.md
+          - benchmarks/spot.md
           - benchmarks/transfers.md
           - benchmarks/sharing.md
           - benchmarks/remote.md

@@ -27,6 +27,11 @@ cluster-simulation: simulator-build ## Run whole clusters under seeded faults: [
 	@$(SIMULATOR) -test.run '^TestSeeds$$' -seed='$(SIMULATOR_SEED)' -seeds='$(call SIMULATOR_SEEDS,1000)' -processes='$(PROCESSES)' -detail='$(DETAIL)' \
 	  -explain "$$EXPLAIN" -save "$$SAVE"
 
+.PHONY: cluster-simulation-reverts
+cluster-simulation-reverts: simulator-build ## Check that the simulator fails without each of five safety checks.
+	@root=$$(go env GOROOT); if [[ $$root == "$$(go env GOMODCACHE)"/* ]]; then root="$(CURDIR)/bin/simulator/.goroot"; fi; \
+	go run ./tests/simulator/reverts bin/simulator/overlay.json env GOROOT="$$root" CGO_ENABLED=0 "$$root/bin/go" test -c -vet=off -ldflags=-w
+
 .PHONY: cluster-simulation-test
 cluster-simulation-test: simulator-build .bin/gotestsum.built ## Run the simulator's fixed seeds and its tests, and replay 1,000 seeds.
 	@cd tests/simulator && gotestsum --format standard-verbose --junitfile $(REPORT) --raw-command -- \

@@ -684,6 +684,8 @@ const (
 	ClaimActor_KIND_RELEASE ClaimActor_Kind = 2
 	// The node becomes the owner. The record's owner must be dead, or be the previous owner that the command names.
 	ClaimActor_KIND_OWN ClaimActor_Kind = 3
+	// The node cannot restart a waiting actor that it was offered, so another node is asked.
+	ClaimActor_KIND_DECLINE ClaimActor_Kind = 4
 )
 
 // Enum value maps for ClaimActor_Kind.
@@ -693,12 +695,14 @@ var (
 		1: "KIND_HOST",
 		2: "KIND_RELEASE",
 		3: "KIND_OWN",
+		4: "KIND_DECLINE",
 	}
 	ClaimActor_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED": 0,
 		"KIND_HOST":        1,
 		"KIND_RELEASE":     2,
 		"KIND_OWN":         3,
+		"KIND_DECLINE":     4,
 	}
 )
 
@@ -1656,8 +1660,14 @@ type ActorRecord struct {
 	Spared uint32 `protobuf:"varint,20,opt,name=spared,proto3" json:"spared,omitempty"`
 	// Whether it descends from a detached actor without being detached itself. It then runs until its job is no longer open.
 	OutlivesDriver bool `protobuf:"varint,21,opt,name=outlives_driver,json=outlivesDriver,proto3" json:"outlives_driver,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether it waits for a node to restart it from its stored spec. Its status is DEAD meanwhile, and its job stays open.
+	Waiting bool `protobuf:"varint,22,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// The node that was asked to restart a waiting actor; empty if every node has declined or is draining.
+	OfferedTo *NodeRef `protobuf:"bytes,23,opt,name=offered_to,json=offeredTo,proto3" json:"offered_to,omitempty"`
+	// The live nodes that have declined a waiting actor.
+	Declined      []*NodeRef `protobuf:"bytes,24,rep,name=declined,proto3" json:"declined,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ActorRecord) Reset() {
@@ -1835,6 +1845,27 @@ func (x *ActorRecord) GetOutlivesDriver() bool {
 		return x.OutlivesDriver
 	}
 	return false
+}
+
+func (x *ActorRecord) GetWaiting() bool {
+	if x != nil {
+		return x.Waiting
+	}
+	return false
+}
+
+func (x *ActorRecord) GetOfferedTo() *NodeRef {
+	if x != nil {
+		return x.OfferedTo
+	}
+	return nil
+}
+
+func (x *ActorRecord) GetDeclined() []*NodeRef {
+	if x != nil {
+		return x.Declined
+	}
+	return nil
 }
 
 // NameRecord is an actor's name. It is deleted when its actor dies, with one exception. If the actor died with its node, the name keeps pointing to
@@ -2179,14 +2210,16 @@ type DetachedActor struct {
 	Submit []byte `protobuf:"bytes,3,opt,name=submit,proto3" json:"submit,omitempty"`
 	// An encoded Put for each object that the fields above refer to.
 	Puts [][]byte `protobuf:"bytes,4,rep,name=puts,proto3" json:"puts,omitempty"`
-	// The objects that the fields above refer to and that have no Put, 20 bytes each. They are handles of other actors,
-	// or they are lost with the owner.
+	// The objects that the fields above refer to and that have no Put, 20 bytes each: handles of other actors, and values that were
+	// large or pending.
 	Borrowed []byte `protobuf:"bytes,5,opt,name=borrowed,proto3" json:"borrowed,omitempty"`
-	// The version of this format. Version 2 has added code. Mobula 0.2.0 and earlier have left it at 0.
+	// The version of this format. Version 2 has added code, and version 3 the owners. Mobula 0.2.0 and earlier have left it at 0.
 	Version uint32 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
 	// The actor's code, if it is too large for a Put. If the record has no template, the actor's constructor has not returned yet. Such a
 	// record only keeps the code from being deleted, and no node can restart the actor from it.
-	Code          *StoredCode `protobuf:"bytes,7,opt,name=code,proto3" json:"code,omitempty"`
+	Code *StoredCode `protobuf:"bytes,7,opt,name=code,proto3" json:"code,omitempty"`
+	// The owners of the objects in `borrowed`.
+	Owners        []*ObjectsAt `protobuf:"bytes,8,rep,name=owners,proto3" json:"owners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2266,6 +2299,13 @@ func (x *DetachedActor) GetVersion() uint32 {
 func (x *DetachedActor) GetCode() *StoredCode {
 	if x != nil {
 		return x.Code
+	}
+	return nil
+}
+
+func (x *DetachedActor) GetOwners() []*ObjectsAt {
+	if x != nil {
+		return x.Owners
 	}
 	return nil
 }
@@ -4378,7 +4418,7 @@ type InheritActor struct {
 	From []byte `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	// The new owner; it must be alive.
 	Node *NodeRef `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
-	// For a detached actor, which must have been marked dead with its node: the job in which the new owner restarts it, 16 bytes.
+	// In entries before version 5: the new job of a detached actor, 16 bytes. Since then, such an actor must be waiting, and keeps its job.
 	JobId []byte `protobuf:"bytes,4,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// If it is set and the lost node has shut down gracefully, the restart does not count against max_restarts.
 	SpareShutdown bool `protobuf:"varint,5,opt,name=spare_shutdown,json=spareShutdown,proto3" json:"spare_shutdown,omitempty"`
@@ -5539,6 +5579,7 @@ type Effect struct {
 	//	*Effect_EndActor
 	//	*Effect_EndJob
 	//	*Effect_GroupAnswer
+	//	*Effect_PlaceActor
 	Kind          isEffect_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5631,6 +5672,15 @@ func (x *Effect) GetGroupAnswer() *GroupAnswer {
 	return nil
 }
 
+func (x *Effect) GetPlaceActor() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*Effect_PlaceActor); ok {
+			return x.PlaceActor
+		}
+	}
+	return nil
+}
+
 type isEffect_Kind interface {
 	isEffect_Kind()
 }
@@ -5655,6 +5705,11 @@ type Effect_GroupAnswer struct {
 	GroupAnswer *GroupAnswer `protobuf:"bytes,6,opt,name=group_answer,json=groupAnswer,proto3,oneof"`
 }
 
+type Effect_PlaceActor struct {
+	// Restart the waiting actor with this id of 16 bytes, or decline it.
+	PlaceActor []byte `protobuf:"bytes,7,opt,name=place_actor,json=placeActor,proto3,oneof"`
+}
+
 func (*Effect_Drain) isEffect_Kind() {}
 
 func (*Effect_EndActor) isEffect_Kind() {}
@@ -5662,6 +5717,8 @@ func (*Effect_EndActor) isEffect_Kind() {}
 func (*Effect_EndJob) isEffect_Kind() {}
 
 func (*Effect_GroupAnswer) isEffect_Kind() {}
+
+func (*Effect_PlaceActor) isEffect_Kind() {}
 
 // DrainEffect tells a node to accept no new work.
 type DrainEffect struct {
@@ -8264,7 +8321,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x0eended_revision\x18\n" +
 	" \x01(\x04R\rendedRevision\x12&\n" +
 	"\x05cause\x18\v \x01(\v2\x10.mobula.v1.CauseR\x05cause\x12\x12\n" +
-	"\x04open\x18\f \x01(\bR\x04open\"\xa3\x05\n" +
+	"\x04open\x18\f \x01(\bR\x04open\"\xa0\x06\n" +
 	"\vActorRecord\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12.\n" +
@@ -8287,7 +8344,11 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x05cause\x18\x12 \x01(\v2\x10.mobula.v1.CauseR\x05cause\x12&\n" +
 	"\x04home\x18\x13 \x01(\v2\x12.mobula.v1.NodeRefR\x04home\x12\x16\n" +
 	"\x06spared\x18\x14 \x01(\rR\x06spared\x12'\n" +
-	"\x0foutlives_driver\x18\x15 \x01(\bR\x0eoutlivesDriver\"\x87\x01\n" +
+	"\x0foutlives_driver\x18\x15 \x01(\bR\x0eoutlivesDriver\x12\x18\n" +
+	"\awaiting\x18\x16 \x01(\bR\awaiting\x121\n" +
+	"\n" +
+	"offered_to\x18\x17 \x01(\v2\x12.mobula.v1.NodeRefR\tofferedTo\x12.\n" +
+	"\bdeclined\x18\x18 \x03(\v2\x12.mobula.v1.NodeRefR\bdeclined\"\x87\x01\n" +
 	"\n" +
 	"NameRecord\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
@@ -8312,7 +8373,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\btemplate\x18\x03 \x01(\fR\btemplate\x12\x14\n" +
 	"\x05needs\x18\x04 \x01(\fR\x05needs\x12\x15\n" +
 	"\x06job_id\x18\x05 \x01(\fR\x05jobId\x12,\n" +
-	"\x06owners\x18\x06 \x03(\v2\x14.mobula.v1.ObjectsAtR\x06owners\"\xce\x01\n" +
+	"\x06owners\x18\x06 \x03(\v2\x14.mobula.v1.ObjectsAtR\x06owners\"\xfc\x01\n" +
 	"\rDetachedActor\x12\x14\n" +
 	"\x05hello\x18\x01 \x01(\fR\x05hello\x12\x1a\n" +
 	"\btemplate\x18\x02 \x01(\fR\btemplate\x12\x16\n" +
@@ -8320,7 +8381,8 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x04puts\x18\x04 \x03(\fR\x04puts\x12\x1a\n" +
 	"\bborrowed\x18\x05 \x01(\fR\bborrowed\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\rR\aversion\x12)\n" +
-	"\x04code\x18\a \x01(\v2\x15.mobula.v1.StoredCodeR\x04code\"h\n" +
+	"\x04code\x18\a \x01(\v2\x15.mobula.v1.StoredCodeR\x04code\x12,\n" +
+	"\x06owners\x18\b \x03(\v2\x14.mobula.v1.ObjectsAtR\x06owners\"h\n" +
 	"\n" +
 	"StoredCode\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x12\n" +
@@ -8479,19 +8541,20 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\tDeleteKey\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"\xa9\x02\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"\xbb\x02\n" +
 	"\n" +
 	"ClaimActor\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12.\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1a.mobula.v1.ClaimActor.KindR\x04kind\x12&\n" +
 	"\x04node\x18\x03 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\rR\vincarnation\x129\n" +
-	"\x0eprevious_owner\x18\x05 \x01(\v2\x12.mobula.v1.NodeRefR\rpreviousOwner\"K\n" +
+	"\x0eprevious_owner\x18\x05 \x01(\v2\x12.mobula.v1.NodeRefR\rpreviousOwner\"]\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_HOST\x10\x01\x12\x10\n" +
 	"\fKIND_RELEASE\x10\x02\x12\f\n" +
-	"\bKIND_OWN\x10\x03\"\xa3\x01\n" +
+	"\bKIND_OWN\x10\x03\x12\x10\n" +
+	"\fKIND_DECLINE\x10\x04\"\xa3\x01\n" +
 	"\fInheritActor\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12&\n" +
@@ -8574,14 +8637,16 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12 \n" +
 	"\ftime_unix_ns\x18\x02 \x01(\x03R\n" +
 	"timeUnixNs\x12*\n" +
-	"\abatches\x18\x03 \x03(\v2\x10.mobula.v1.BatchR\abatches\"\xa3\x02\n" +
+	"\abatches\x18\x03 \x03(\v2\x10.mobula.v1.BatchR\abatches\"\xc6\x02\n" +
 	"\x06Effect\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12&\n" +
 	"\x04node\x18\x02 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\x12.\n" +
 	"\x05drain\x18\x03 \x01(\v2\x16.mobula.v1.DrainEffectH\x00R\x05drain\x128\n" +
 	"\tend_actor\x18\x04 \x01(\v2\x19.mobula.v1.EndActorEffectH\x00R\bendActor\x122\n" +
 	"\aend_job\x18\x05 \x01(\v2\x17.mobula.v1.EndJobEffectH\x00R\x06endJob\x12;\n" +
-	"\fgroup_answer\x18\x06 \x01(\v2\x16.mobula.v1.GroupAnswerH\x00R\vgroupAnswerB\x06\n" +
+	"\fgroup_answer\x18\x06 \x01(\v2\x16.mobula.v1.GroupAnswerH\x00R\vgroupAnswer\x12!\n" +
+	"\vplace_actor\x18\a \x01(\fH\x00R\n" +
+	"placeActorB\x06\n" +
 	"\x04kind\"%\n" +
 	"\vDrainEffect\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"e\n" +
@@ -8983,154 +9048,157 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	13,  // 22: mobula.v1.ActorRecord.node:type_name -> mobula.v1.NodeRef
 	14,  // 23: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
 	13,  // 24: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
-	20,  // 25: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
-	100, // 26: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
-	101, // 27: mobula.v1.Will.owners:type_name -> mobula.v1.ObjectsAt
-	26,  // 28: mobula.v1.DetachedActor.code:type_name -> mobula.v1.StoredCode
-	13,  // 29: mobula.v1.GroupRecord.creator:type_name -> mobula.v1.NodeRef
-	13,  // 30: mobula.v1.GroupRecord.manager:type_name -> mobula.v1.NodeRef
-	28,  // 31: mobula.v1.GroupRecord.hosts:type_name -> mobula.v1.GroupHost
-	13,  // 32: mobula.v1.GroupHost.node:type_name -> mobula.v1.NodeRef
-	13,  // 33: mobula.v1.GroupAnswer.node:type_name -> mobula.v1.NodeRef
-	102, // 34: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
-	13,  // 35: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
-	102, // 36: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
-	33,  // 37: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
-	34,  // 38: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
-	35,  // 39: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
-	36,  // 40: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
-	37,  // 41: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
-	38,  // 42: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
-	39,  // 43: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
-	40,  // 44: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
-	41,  // 45: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
-	42,  // 46: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
-	43,  // 47: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
-	44,  // 48: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
-	47,  // 49: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
-	48,  // 50: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
-	49,  // 51: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
-	51,  // 52: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
-	55,  // 53: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
-	56,  // 54: mobula.v1.Command.split:type_name -> mobula.v1.Split
-	57,  // 55: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
-	58,  // 56: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
-	46,  // 57: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
-	27,  // 58: mobula.v1.Command.create_group:type_name -> mobula.v1.GroupRecord
-	27,  // 59: mobula.v1.Command.update_group:type_name -> mobula.v1.GroupRecord
-	29,  // 60: mobula.v1.Command.answer_group:type_name -> mobula.v1.GroupAnswer
-	45,  // 61: mobula.v1.Command.claim_actor:type_name -> mobula.v1.ClaimActor
-	13,  // 62: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
-	15,  // 63: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
-	17,  // 64: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
-	13,  // 65: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
-	13,  // 66: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
-	14,  // 67: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
-	100, // 68: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
-	13,  // 69: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
-	3,   // 70: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
-	14,  // 71: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
-	13,  // 72: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
-	13,  // 73: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
-	14,  // 74: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
-	22,  // 75: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
-	9,   // 76: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
-	10,  // 77: mobula.v1.ClaimActor.kind:type_name -> mobula.v1.ClaimActor.Kind
-	13,  // 78: mobula.v1.ClaimActor.node:type_name -> mobula.v1.NodeRef
-	13,  // 79: mobula.v1.ClaimActor.previous_owner:type_name -> mobula.v1.NodeRef
-	13,  // 80: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
-	31,  // 81: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
-	13,  // 82: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
-	50,  // 83: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
-	5,   // 84: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
-	52,  // 85: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
-	54,  // 86: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
-	53,  // 87: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
-	70,  // 88: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
-	12,  // 89: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
-	50,  // 90: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
-	6,   // 91: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
-	32,  // 92: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
-	13,  // 93: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
-	59,  // 94: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
-	60,  // 95: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
-	13,  // 96: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
-	64,  // 97: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
-	65,  // 98: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
-	66,  // 99: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
-	29,  // 100: mobula.v1.Effect.group_answer:type_name -> mobula.v1.GroupAnswer
-	59,  // 101: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
-	50,  // 102: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
-	53,  // 103: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
-	69,  // 104: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
-	12,  // 105: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
-	67,  // 106: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
-	68,  // 107: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
-	63,  // 108: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
-	71,  // 109: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	80,  // 110: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
-	60,  // 111: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	61,  // 112: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
-	7,   // 113: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	11,  // 114: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
-	12,  // 115: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
-	7,   // 116: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	11,  // 117: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	12,  // 118: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
-	11,  // 119: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	80,  // 120: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
-	8,   // 121: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
-	11,  // 122: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
-	12,  // 123: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
-	13,  // 124: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	63,  // 125: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	50,  // 126: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
-	13,  // 127: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
-	15,  // 128: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
-	13,  // 129: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
-	15,  // 130: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
-	17,  // 131: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	89,  // 132: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
-	13,  // 133: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
-	13,  // 134: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	91,  // 135: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	103, // 136: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	15,  // 137: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	17,  // 138: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
-	89,  // 139: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	95,  // 140: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
-	13,  // 141: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
-	15,  // 142: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
-	13,  // 143: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	72,  // 144: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	74,  // 145: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	76,  // 146: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	78,  // 147: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	81,  // 148: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	83,  // 149: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	85,  // 150: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	87,  // 151: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	90,  // 152: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	93,  // 153: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	96,  // 154: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	98,  // 155: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	73,  // 156: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	75,  // 157: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	77,  // 158: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	79,  // 159: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	82,  // 160: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	84,  // 161: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	86,  // 162: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	88,  // 163: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	92,  // 164: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	94,  // 165: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	97,  // 166: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	99,  // 167: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
-	156, // [156:168] is the sub-list for method output_type
-	144, // [144:156] is the sub-list for method input_type
-	144, // [144:144] is the sub-list for extension type_name
-	144, // [144:144] is the sub-list for extension extendee
-	0,   // [0:144] is the sub-list for field type_name
+	13,  // 25: mobula.v1.ActorRecord.offered_to:type_name -> mobula.v1.NodeRef
+	13,  // 26: mobula.v1.ActorRecord.declined:type_name -> mobula.v1.NodeRef
+	20,  // 27: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
+	100, // 28: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
+	101, // 29: mobula.v1.Will.owners:type_name -> mobula.v1.ObjectsAt
+	26,  // 30: mobula.v1.DetachedActor.code:type_name -> mobula.v1.StoredCode
+	101, // 31: mobula.v1.DetachedActor.owners:type_name -> mobula.v1.ObjectsAt
+	13,  // 32: mobula.v1.GroupRecord.creator:type_name -> mobula.v1.NodeRef
+	13,  // 33: mobula.v1.GroupRecord.manager:type_name -> mobula.v1.NodeRef
+	28,  // 34: mobula.v1.GroupRecord.hosts:type_name -> mobula.v1.GroupHost
+	13,  // 35: mobula.v1.GroupHost.node:type_name -> mobula.v1.NodeRef
+	13,  // 36: mobula.v1.GroupAnswer.node:type_name -> mobula.v1.NodeRef
+	102, // 37: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
+	13,  // 38: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
+	102, // 39: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
+	33,  // 40: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
+	34,  // 41: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
+	35,  // 42: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
+	36,  // 43: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
+	37,  // 44: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
+	38,  // 45: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
+	39,  // 46: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
+	40,  // 47: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
+	41,  // 48: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
+	42,  // 49: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
+	43,  // 50: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
+	44,  // 51: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
+	47,  // 52: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
+	48,  // 53: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
+	49,  // 54: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
+	51,  // 55: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
+	55,  // 56: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
+	56,  // 57: mobula.v1.Command.split:type_name -> mobula.v1.Split
+	57,  // 58: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
+	58,  // 59: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
+	46,  // 60: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
+	27,  // 61: mobula.v1.Command.create_group:type_name -> mobula.v1.GroupRecord
+	27,  // 62: mobula.v1.Command.update_group:type_name -> mobula.v1.GroupRecord
+	29,  // 63: mobula.v1.Command.answer_group:type_name -> mobula.v1.GroupAnswer
+	45,  // 64: mobula.v1.Command.claim_actor:type_name -> mobula.v1.ClaimActor
+	13,  // 65: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
+	15,  // 66: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
+	17,  // 67: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
+	13,  // 68: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
+	13,  // 69: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
+	14,  // 70: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
+	100, // 71: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
+	13,  // 72: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
+	3,   // 73: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
+	14,  // 74: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
+	13,  // 75: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
+	13,  // 76: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
+	14,  // 77: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
+	22,  // 78: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
+	9,   // 79: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
+	10,  // 80: mobula.v1.ClaimActor.kind:type_name -> mobula.v1.ClaimActor.Kind
+	13,  // 81: mobula.v1.ClaimActor.node:type_name -> mobula.v1.NodeRef
+	13,  // 82: mobula.v1.ClaimActor.previous_owner:type_name -> mobula.v1.NodeRef
+	13,  // 83: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
+	31,  // 84: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
+	13,  // 85: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
+	50,  // 86: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
+	5,   // 87: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
+	52,  // 88: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
+	54,  // 89: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
+	53,  // 90: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
+	70,  // 91: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
+	12,  // 92: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
+	50,  // 93: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
+	6,   // 94: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
+	32,  // 95: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
+	13,  // 96: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
+	59,  // 97: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
+	60,  // 98: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
+	13,  // 99: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
+	64,  // 100: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
+	65,  // 101: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
+	66,  // 102: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
+	29,  // 103: mobula.v1.Effect.group_answer:type_name -> mobula.v1.GroupAnswer
+	59,  // 104: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
+	50,  // 105: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
+	53,  // 106: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
+	69,  // 107: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
+	12,  // 108: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
+	67,  // 109: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
+	68,  // 110: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
+	63,  // 111: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
+	71,  // 112: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
+	80,  // 113: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
+	60,  // 114: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	61,  // 115: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	7,   // 116: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	11,  // 117: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
+	12,  // 118: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
+	7,   // 119: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	11,  // 120: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	12,  // 121: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
+	11,  // 122: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	80,  // 123: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	8,   // 124: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
+	11,  // 125: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
+	12,  // 126: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
+	13,  // 127: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
+	63,  // 128: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	50,  // 129: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	13,  // 130: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
+	15,  // 131: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
+	13,  // 132: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
+	15,  // 133: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
+	17,  // 134: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
+	89,  // 135: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	13,  // 136: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
+	13,  // 137: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
+	91,  // 138: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	103, // 139: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	15,  // 140: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
+	17,  // 141: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
+	89,  // 142: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	95,  // 143: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	13,  // 144: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
+	15,  // 145: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
+	13,  // 146: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
+	72,  // 147: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	74,  // 148: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	76,  // 149: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	78,  // 150: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	81,  // 151: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	83,  // 152: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	85,  // 153: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	87,  // 154: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	90,  // 155: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	93,  // 156: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	96,  // 157: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	98,  // 158: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	73,  // 159: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	75,  // 160: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	77,  // 161: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	79,  // 162: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	82,  // 163: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	84,  // 164: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	86,  // 165: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	88,  // 166: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	92,  // 167: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	94,  // 168: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	97,  // 169: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	99,  // 170: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	159, // [159:171] is the sub-list for method output_type
+	147, // [147:159] is the sub-list for method input_type
+	147, // [147:147] is the sub-list for extension type_name
+	147, // [147:147] is the sub-list for extension extendee
+	0,   // [0:147] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_controlplane_proto_init() }
@@ -9184,6 +9252,7 @@ func file_mobula_v1_controlplane_proto_init() {
 		(*Effect_EndActor)(nil),
 		(*Effect_EndJob)(nil),
 		(*Effect_GroupAnswer)(nil),
+		(*Effect_PlaceActor)(nil),
 	}
 	file_mobula_v1_controlplane_proto_msgTypes[59].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),

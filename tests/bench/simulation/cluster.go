@@ -15,6 +15,9 @@ import (
 	"syscall"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
@@ -34,9 +37,16 @@ type usage struct {
 	Held, HeldMax time.Duration
 	// NodesUsed counts the nodes whose workers have run something.
 	NodesUsed int
+	// Workers counts the workers that run now.
+	Workers int
+	// Commands counts what the control plane was asked to apply. Reads counts its other requests, except for heartbeats.
+	Commands, Reads int64
 }
 
-// serve runs a role until standard input closes. It prints its usage when it is ready, and again for each byte that it reads.
+// The requests to a role. It answers each with its usage, but only takeRequest begins a new period.
+const takeRequest, peekRequest, stopRequest = 't', 'p', 's'
+
+// serve runs a role until standard input closes. It prints its usage when it is ready, and again for each request that it reads.
 func serve(role string, args []string) error {
 	if len(args) != 2 {
 		return errors.New("a role needs a directory and a number of nodes")
@@ -48,7 +58,7 @@ func serve(role string, args []string) error {
 	h := &host{dir: args[0], role: role}
 	switch role {
 	case controlRole:
-		err = serveControlPlane(filepath.Join(h.dir, role))
+		err = h.serveControlPlane()
 	case ownerRole:
 		cpus := int64(0)
 		if count == 0 {
@@ -74,9 +84,24 @@ func serve(role string, args []string) error {
 		if err := json.NewEncoder(os.Stdout).Encode(u); err != nil {
 			return err
 		}
-		if _, err := os.Stdin.Read(make([]byte, 1)); errors.Is(err, io.EOF) {
+		if err := h.answerUntilTaken(); errors.Is(err, io.EOF) {
 			return nil // The exit stops all goroutines of the role.
 		} else if err != nil {
+			return err
+		}
+	}
+}
+
+// answerUntilTaken answers requests until it reads takeRequest.
+func (h *host) answerUntilTaken() error {
+	for request := make([]byte, 1); ; {
+		if _, err := os.Stdin.Read(request); err != nil || request[0] == takeRequest {
+			return err
+		}
+		if request[0] == stopRequest {
+			h.nodes[nodeID(1)].stop()
+		}
+		if err := json.NewEncoder(os.Stdout).Encode(h.counts()); err != nil {
 			return err
 		}
 	}
@@ -110,6 +135,8 @@ type cluster struct {
 	nodes                     int
 	control, owner, executors child
 	driver                    *session
+	dir                       string
+	records                   mobulav1.ControlPlaneServiceClient
 }
 
 // withCluster starts a cluster with a number of executor nodes, calls use, and stops the cluster.
@@ -119,7 +146,7 @@ func withCluster(ctx context.Context, nodes int, use func(*cluster) error) (err 
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	c := &cluster{nodes: nodes}
+	c := &cluster{dir: dir, nodes: nodes}
 	var started []*exec.Cmd
 	defer func() {
 		for _, cmd := range started {
@@ -142,16 +169,30 @@ func withCluster(ctx context.Context, nodes int, use func(*cluster) error) (err 
 			return fmt.Errorf("wait for %s: %w", role.name, err)
 		}
 	}
-	nc, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(dir, driverSocket))
+	conn, err := grpc.NewClient("unix:"+filepath.Join(dir, controlRole), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUserAgent(observer))
 	if err != nil {
 		return err
 	}
-	if c.driver, err = openSession(nc, &mobulav1.Hello{Role: mobulav1.Role_ROLE_DRIVER, Secret: []byte(driverSecret), Program: "simulation"}); err != nil {
+	defer func() { err = errors.Join(err, conn.Close()) }()
+	c.records = mobulav1.NewControlPlaneServiceClient(conn)
+	if c.driver, err = c.openDriver(ctx); err != nil {
 		return err
 	}
-	go c.driver.read(nil)
 	defer c.driver.close()
 	return use(c)
+}
+
+// openDriver starts a job on the owner. The caller must close the session.
+func (c *cluster) openDriver(ctx context.Context) (*session, error) {
+	nc, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(c.dir, driverSocket))
+	if err != nil {
+		return nil, err
+	}
+	s, err := openSession(nc, &mobulav1.Hello{Role: mobulav1.Role_ROLE_DRIVER, Secret: []byte(driverSecret), Program: "simulation"})
+	if err == nil {
+		go s.read(nil)
+	}
+	return s, err
 }
 
 // start starts this program in a role.
@@ -175,8 +216,16 @@ func (c *child) start(ctx context.Context, role, dir string, nodes int) (*exec.C
 }
 
 // ask reads what the process has used since it was last asked.
-func (c *child) ask(u *usage) error {
-	if _, err := c.requests.Write([]byte{'\n'}); err != nil {
+func (c *child) ask(u *usage) error { return c.request(takeRequest, u) }
+
+// peek reads only the counts, and does not reset them.
+func (c *child) peek(u *usage) error { return c.request(peekRequest, u) }
+
+// stopFirstNode stops the node with the number 1.
+func (c *child) stopFirstNode() error { return c.request(stopRequest, new(usage)) }
+
+func (c *child) request(kind byte, u *usage) error {
+	if _, err := c.requests.Write([]byte{kind}); err != nil {
 		return err
 	}
 	return c.answers.Decode(u)

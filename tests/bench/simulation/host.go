@@ -12,15 +12,18 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/mobula-dev/mobula/controlplane"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/deaths"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/oom"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
@@ -37,26 +40,44 @@ const (
 	lease = time.Minute
 )
 
-// serveControlPlane serves a control plane on a socket until the process exits.
-func serveControlPlane(socket string) error {
+// observer begins the user agent of the process that measures. Its requests are not counted.
+const observer = "observer"
+
+// serveControlPlane serves a control plane until the process exits.
+func (h *host) serveControlPlane() error {
 	control, err := controlplane.Open(context.Background(), controlplane.Config{InMemory: true, Lease: lease})
 	if err != nil {
 		return err
 	}
-	l, err := net.Listen("unix", socket)
+	l, err := net.Listen("unix", filepath.Join(h.dir, h.role))
 	if err != nil {
 		return err
 	}
-	server := grpc.NewServer()
+	server := grpc.NewServer(grpc.UnaryInterceptor(h.countRequest))
 	control.Register(server)
 	go func() { _ = server.Serve(l) }() // The nodes notice a failure.
 	return nil
 }
 
-// host runs nodes until the process exits.
+func (h *host) countRequest(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	if agent := metadata.ValueFromIncomingContext(ctx, "user-agent"); !strings.HasPrefix(agent[0], observer) {
+		switch m := request.(type) {
+		case *mobulav1.BeatRequest:
+		case *mobulav1.ApplyCommandsRequest:
+			h.commands.Add(int64(len(m.GetBatch().GetCommands())))
+		default:
+			h.reads.Add(1)
+		}
+	}
+	return handle(ctx, request)
+}
+
+// host runs the control plane or some nodes until the process exits.
 type host struct {
 	dir, role string
 	nodes     map[id.Node]*node // does not change after start
+
+	commands, reads, workers atomic.Int64
 }
 
 // node is a node manager, and what it has used since it was last asked.
@@ -64,6 +85,12 @@ type node struct {
 	*service.Node
 	held atomic.Int64 // nanoseconds
 	used atomic.Bool
+}
+
+// stop stops a node as the end of its lease does, without a word to the control plane or to its peers.
+func (n *node) stop() {
+	n.Membership().EndLease()
+	_ = n.Close() // Its peers notice if it keeps running.
 }
 
 // nodeID returns the id of a node. The driver's node has the number 0.
@@ -98,7 +125,7 @@ func (h *host) start(first, count int, cpus int64) error {
 			Memory: oom.Config{Threshold: 1}, Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 		}, service.Simulation{
 			OpenPool: func(notify func(service.Process, *workerpool.ExitReason)) service.Processes {
-				return &pool{notify: notify, used: &n.used, workers: make(map[id.Worker]*worker)}
+				return &pool{notify: notify, used: &n.used, running: &h.workers, workers: make(map[id.Worker]*worker)}
 			},
 			Held: func(d time.Duration) { n.held.Add(int64(d)) },
 		})
@@ -124,8 +151,16 @@ func (h *host) start(first, count int, cpus int64) error {
 	return nil
 }
 
-// takeUsage returns what the nodes have used since the last call.
-func (h *host) takeUsage() (u usage) {
+// counts returns the part of the usage that is counted.
+func (h *host) counts() usage {
+	return usage{Workers: int(h.workers.Load()), Commands: h.commands.Load(), Reads: h.reads.Load()}
+}
+
+// takeUsage returns what the role has used since the last call.
+func (h *host) takeUsage() usage {
+	u := h.counts()
+	h.commands.Add(-u.Commands)
+	h.reads.Add(-u.Reads)
 	for _, n := range h.nodes {
 		held := time.Duration(n.held.Swap(0))
 		u.Held, u.HeldMax = u.Held+held, max(u.HeldMax, held)
@@ -145,11 +180,15 @@ func (n *node) sendHeartbeats(control mobulav1.ControlPlaneServiceClient, ref *m
 	idle, _ := n.Membership().Load()
 	var reported []*mobulav1.Quantity
 	var sent time.Time
-	for {
+	for handled := deaths.Digest(0); !n.Membership().LeaseIsOver(); {
 		free, queued := n.Membership().Load()
-		if !same(free, reported) || time.Since(sent) >= heartbeatInterval {
-			if _, err := control.Beat(context.Background(), &mobulav1.BeatRequest{Ref: ref, Free: free, Queued: queued}); err == nil { // It fails until the node is registered.
-				reported, sent = free, time.Now()
+		latest, awaits := n.Membership().Deaths()
+		if !same(free, reported) || latest != handled || awaits || time.Since(sent) >= heartbeatInterval {
+			m := &mobulav1.BeatRequest{Ref: ref, Free: free, Queued: queued, HandledDeaths: uint64(latest), AwaitsSettlement: awaits}
+			if r, err := control.Beat(context.Background(), m); err == nil { // It fails until the node is registered.
+				if reported, handled, sent = free, latest, time.Now(); r.GetSettled() {
+					n.Membership().DeathsSettled(latest)
+				}
 				known()
 			}
 		}

@@ -38,13 +38,14 @@ type sizes struct {
 	nodes []int // the numbers of executor nodes; with 0, the driver's node runs the tasks
 	empty int   // the number of empty tasks
 	tree  tree  // its rollout is also the length of a sleeping task
+	jobs  manyJobs
 }
 
 func sizesOf(quick bool) sizes {
 	if quick {
-		return sizes{nodes: []int{2}, empty: 1000, tree: tree{aggregators: 2, fanOut: 16, rollout: 20 * time.Millisecond}}
+		return sizes{nodes: []int{2}, empty: 1000, tree: tree{aggregators: 2, fanOut: 16, rollout: 20 * time.Millisecond}, jobs: manyJobs{nodes: 64, jobs: 4, spread: 16}}
 	}
-	return sizes{nodes: []int{0, 1, 8, 32, 1000}, empty: 200_000, tree: tree{aggregators: 32, fanOut: 256, rollout: time.Second}}
+	return sizes{nodes: []int{0, 1, 8, 32, 1000}, empty: 200_000, tree: tree{aggregators: 32, fanOut: 256, rollout: time.Second}, jobs: manyJobs{nodes: 1000, jobs: 100, spread: 40}}
 }
 
 // recorder receives the samples of a run.
@@ -65,12 +66,15 @@ func (record recorder) row(table, name string, figures []figure) error {
 	return nil
 }
 
-// run measures the cost of a task on each size of cluster, and then Evolution Strategies.
+// run measures the cost of a task on each size of cluster, then many jobs with actors, and then Evolution Strategies.
 func run(ctx context.Context, s sizes, out recorder) error {
 	for _, nodes := range s.nodes {
 		if err := withCluster(ctx, nodes, func(c *cluster) error { return measureCosts(ctx, c, s.empty, s.tree.rollout, out) }); err != nil {
 			return fmt.Errorf("measure %d nodes: %w", nodes, err)
 		}
+	}
+	if err := withCluster(ctx, s.jobs.nodes, func(c *cluster) error { return s.jobs.run(ctx, c, out) }); err != nil {
+		return err
 	}
 	return withCluster(ctx, s.tree.aggregators*s.tree.fanOut/cpusPerNode, func(c *cluster) error { return s.tree.evolve(ctx, c, out) })
 }

@@ -21,18 +21,25 @@ func TestMain(m *testing.M) {
 
 func TestASmallSimulationPrintsEveryRow(t *testing.T) {
 	t.Parallel()
-	long.Test(t, "it starts six processes")
+	long.Test(t, "it starts nine processes")
 	var out strings.Builder
+	requestsAtDeath := 0.0
 	record := func(c sample.Cell) error {
+		if c.Case == "One node dies" && c.Unit == "" {
+			requestsAtDeath += c.Values[0]
+		}
 		_, err := fmt.Fprintln(&out, c.Table, c.Case, c.Column, c.Values)
 		return err
 	}
 	if err := run(t.Context(), sizesOf(true), record); err != nil {
 		t.Fatal(err)
 	}
-	for _, row := range []string{"sleeping Executor nodes: 2", "empty Executor nodes: 2", "creation Loss [64]", "generation 4"} {
+	for _, row := range []string{"sleeping Executor nodes: 2", "empty Executor nodes: 2", "creation Loss [64]", "generation 4", "All jobs end"} {
 		if !strings.Contains(out.String(), row) {
 			t.Errorf("the row %q is missing in:\n%s", row, &out)
 		}
+	}
+	if requestsAtDeath == 0 || requestsAtDeath > 6*actorsPerLink { // One request of each of the 64 nodes would exceed that.
+		t.Errorf("the death of a node with %d actors has caused %v requests", actorsPerLink, requestsAtDeath)
 	}
 }

@@ -25,6 +25,7 @@ type pool struct {
 	service.Processes // A simulation causes no call of the other methods.
 	notify            func(service.Process, *workerpool.ExitReason)
 	used              *atomic.Bool
+	running           *atomic.Int64 // the workers of all nodes
 
 	mu      sync.Mutex // guards workers
 	workers map[id.Worker]*worker
@@ -46,7 +47,9 @@ func (p *pool) Start(_ context.Context, spec workerpool.Spec) (service.Process, 
 	p.mu.Lock()
 	p.workers[w.id] = w
 	p.mu.Unlock()
+	p.running.Add(1)
 	go func() {
+		defer p.running.Add(-1)
 		p.notify(w, nil)
 		if err := w.run(); err != nil {
 			slog.Error("a worker has failed", "error", err)
@@ -79,6 +82,16 @@ func (p *pool) Kill(wid id.Worker, _ workerpool.Cause) error {
 	}
 	delete(p.workers, wid)
 	_ = w.far.Close() // The worker may have closed it.
+	return nil
+}
+
+// Close implements service.Processes.
+func (p *pool) Close() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, w := range p.workers {
+		_ = w.far.Close() // The worker may have closed it.
+	}
 	return nil
 }
 

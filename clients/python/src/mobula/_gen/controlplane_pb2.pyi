@@ -289,7 +289,7 @@ class JobRecord(_message.Message):
     def __init__(self, job_id: _Optional[bytes] = ..., status: _Optional[_Union[JobStatus, str]] = ..., namespace: _Optional[str] = ..., program: _Optional[str] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., pid: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., started_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., ended_revision: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., open: bool = ...) -> None: ...
 
 class ActorRecord(_message.Message):
-    __slots__ = ("actor_id", "job_id", "status", "name", "namespace", "detached", "max_restarts", "restarts", "incarnation", "node", "worker_id", "pid", "spec", "created_unix_ns", "ended_unix_ns", "ended_revision", "cause", "home", "spared", "outlives_driver")
+    __slots__ = ("actor_id", "job_id", "status", "name", "namespace", "detached", "max_restarts", "restarts", "incarnation", "node", "worker_id", "pid", "spec", "created_unix_ns", "ended_unix_ns", "ended_revision", "cause", "home", "spared", "outlives_driver", "waiting", "offered_to", "declined")
     ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
@@ -311,6 +311,9 @@ class ActorRecord(_message.Message):
     HOME_FIELD_NUMBER: _ClassVar[int]
     SPARED_FIELD_NUMBER: _ClassVar[int]
     OUTLIVES_DRIVER_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FIELD_NUMBER: _ClassVar[int]
+    OFFERED_TO_FIELD_NUMBER: _ClassVar[int]
+    DECLINED_FIELD_NUMBER: _ClassVar[int]
     actor_id: bytes
     job_id: bytes
     status: ActorStatus
@@ -331,7 +334,10 @@ class ActorRecord(_message.Message):
     home: NodeRef
     spared: int
     outlives_driver: bool
-    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., status: _Optional[_Union[ActorStatus, str]] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., detached: bool = ..., max_restarts: _Optional[int] = ..., restarts: _Optional[int] = ..., incarnation: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., spec: _Optional[bytes] = ..., created_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., ended_revision: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., home: _Optional[_Union[NodeRef, _Mapping]] = ..., spared: _Optional[int] = ..., outlives_driver: bool = ..., **kwargs) -> None: ...
+    waiting: bool
+    offered_to: NodeRef
+    declined: _containers.RepeatedCompositeFieldContainer[NodeRef]
+    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., status: _Optional[_Union[ActorStatus, str]] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., detached: bool = ..., max_restarts: _Optional[int] = ..., restarts: _Optional[int] = ..., incarnation: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., spec: _Optional[bytes] = ..., created_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., ended_revision: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., home: _Optional[_Union[NodeRef, _Mapping]] = ..., spared: _Optional[int] = ..., outlives_driver: bool = ..., waiting: bool = ..., offered_to: _Optional[_Union[NodeRef, _Mapping]] = ..., declined: _Optional[_Iterable[_Union[NodeRef, _Mapping]]] = ..., **kwargs) -> None: ...
 
 class NameRecord(_message.Message):
     __slots__ = ("namespace", "name", "actor_id", "actor")
@@ -390,7 +396,7 @@ class Will(_message.Message):
     def __init__(self, value: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., template: _Optional[bytes] = ..., needs: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., owners: _Optional[_Iterable[_Union[_session_pb2.ObjectsAt, _Mapping]]] = ...) -> None: ...
 
 class DetachedActor(_message.Message):
-    __slots__ = ("hello", "template", "submit", "puts", "borrowed", "version", "code")
+    __slots__ = ("hello", "template", "submit", "puts", "borrowed", "version", "code", "owners")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_FIELD_NUMBER: _ClassVar[int]
@@ -398,6 +404,7 @@ class DetachedActor(_message.Message):
     BORROWED_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
+    OWNERS_FIELD_NUMBER: _ClassVar[int]
     hello: bytes
     template: bytes
     submit: bytes
@@ -405,7 +412,8 @@ class DetachedActor(_message.Message):
     borrowed: bytes
     version: int
     code: StoredCode
-    def __init__(self, hello: _Optional[bytes] = ..., template: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., puts: _Optional[_Iterable[bytes]] = ..., borrowed: _Optional[bytes] = ..., version: _Optional[int] = ..., code: _Optional[_Union[StoredCode, _Mapping]] = ...) -> None: ...
+    owners: _containers.RepeatedCompositeFieldContainer[_session_pb2.ObjectsAt]
+    def __init__(self, hello: _Optional[bytes] = ..., template: _Optional[bytes] = ..., submit: _Optional[bytes] = ..., puts: _Optional[_Iterable[bytes]] = ..., borrowed: _Optional[bytes] = ..., version: _Optional[int] = ..., code: _Optional[_Union[StoredCode, _Mapping]] = ..., owners: _Optional[_Iterable[_Union[_session_pb2.ObjectsAt, _Mapping]]] = ...) -> None: ...
 
 class StoredCode(_message.Message):
     __slots__ = ("digest", "size", "value", "aliases")
@@ -736,10 +744,12 @@ class ClaimActor(_message.Message):
         KIND_HOST: _ClassVar[ClaimActor.Kind]
         KIND_RELEASE: _ClassVar[ClaimActor.Kind]
         KIND_OWN: _ClassVar[ClaimActor.Kind]
+        KIND_DECLINE: _ClassVar[ClaimActor.Kind]
     KIND_UNSPECIFIED: ClaimActor.Kind
     KIND_HOST: ClaimActor.Kind
     KIND_RELEASE: ClaimActor.Kind
     KIND_OWN: ClaimActor.Kind
+    KIND_DECLINE: ClaimActor.Kind
     ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
@@ -936,20 +946,22 @@ class LogEntry(_message.Message):
     def __init__(self, version: _Optional[int] = ..., time_unix_ns: _Optional[int] = ..., batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ...) -> None: ...
 
 class Effect(_message.Message):
-    __slots__ = ("id", "node", "drain", "end_actor", "end_job", "group_answer")
+    __slots__ = ("id", "node", "drain", "end_actor", "end_job", "group_answer", "place_actor")
     ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     DRAIN_FIELD_NUMBER: _ClassVar[int]
     END_ACTOR_FIELD_NUMBER: _ClassVar[int]
     END_JOB_FIELD_NUMBER: _ClassVar[int]
     GROUP_ANSWER_FIELD_NUMBER: _ClassVar[int]
+    PLACE_ACTOR_FIELD_NUMBER: _ClassVar[int]
     id: int
     node: NodeRef
     drain: DrainEffect
     end_actor: EndActorEffect
     end_job: EndJobEffect
     group_answer: GroupAnswer
-    def __init__(self, id: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., drain: _Optional[_Union[DrainEffect, _Mapping]] = ..., end_actor: _Optional[_Union[EndActorEffect, _Mapping]] = ..., end_job: _Optional[_Union[EndJobEffect, _Mapping]] = ..., group_answer: _Optional[_Union[GroupAnswer, _Mapping]] = ...) -> None: ...
+    place_actor: bytes
+    def __init__(self, id: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., drain: _Optional[_Union[DrainEffect, _Mapping]] = ..., end_actor: _Optional[_Union[EndActorEffect, _Mapping]] = ..., end_job: _Optional[_Union[EndJobEffect, _Mapping]] = ..., group_answer: _Optional[_Union[GroupAnswer, _Mapping]] = ..., place_actor: _Optional[bytes] = ...) -> None: ...
 
 class DrainEffect(_message.Message):
     __slots__ = ("reason",)

@@ -868,6 +868,27 @@ export declare type ActorRecord = Message<"mobula.v1.ActorRecord"> & {
    * @generated from field: bool outlives_driver = 21;
    */
   outlivesDriver: boolean;
+
+  /**
+   * Whether it waits for a node to restart it from its stored spec. Its status is DEAD meanwhile, and its job stays open.
+   *
+   * @generated from field: bool waiting = 22;
+   */
+  waiting: boolean;
+
+  /**
+   * The node that was asked to restart a waiting actor; empty if every node has declined or is draining.
+   *
+   * @generated from field: mobula.v1.NodeRef offered_to = 23;
+   */
+  offeredTo?: NodeRef | undefined;
+
+  /**
+   * The live nodes that have declined a waiting actor.
+   *
+   * @generated from field: repeated mobula.v1.NodeRef declined = 24;
+   */
+  declined: NodeRef[];
 };
 
 /**
@@ -1023,6 +1044,27 @@ export declare type ActorRecordJson = {
    * @generated from field: bool outlives_driver = 21;
    */
   outlivesDriver?: boolean;
+
+  /**
+   * Whether it waits for a node to restart it from its stored spec. Its status is DEAD meanwhile, and its job stays open.
+   *
+   * @generated from field: bool waiting = 22;
+   */
+  waiting?: boolean;
+
+  /**
+   * The node that was asked to restart a waiting actor; empty if every node has declined or is draining.
+   *
+   * @generated from field: mobula.v1.NodeRef offered_to = 23;
+   */
+  offeredTo?: NodeRefJson;
+
+  /**
+   * The live nodes that have declined a waiting actor.
+   *
+   * @generated from field: repeated mobula.v1.NodeRef declined = 24;
+   */
+  declined?: NodeRefJson[];
 };
 
 /**

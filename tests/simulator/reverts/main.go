@@ -1,0 +1,122 @@
+// Command reverts shows that the simulator notices the loss of a safety check. It builds the simulator once for each of five checks, without
+// that check, and fails unless some run violates an invariant. It changes no file of the checkout.
+//
+//	make cluster-simulation-reverts
+//
+// Its arguments are the simulator's overlay file, and the command that builds the simulator, without the flags -overlay and -o.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// revert replaces the only occurrence of a text in a file.
+type revert struct{ check, file, text, replacement string }
+
+var reverts = []revert{
+	{
+		"the control plane refuses the commands of a dead node", "controlplane/state/nodes.go",
+		"if s.sender == nil || c.GetRegisterNode() != nil {", "if true {",
+	},
+	{
+		"a waiting actor keeps its job open", "controlplane/state/tables.go",
+		"\t\tindex(&s.detachedByJob, string(r.GetJobId())+id, in)\n\t\treturn\n", "\t\treturn\n",
+	},
+	{
+		"the holds of a closed link stay until they are renewed", "nodemanager/service/holds_keeper.go",
+		"\t\thk.await(l)\n", "",
+	},
+	{
+		"an actor restarts only after its host is declared dead", "nodemanager/service/actors_reattach.go",
+		"if !x.absent && !hf.peers.hasDied(x.host) {", "if x.absent = true; false {",
+	},
+	{
+		"a task is replayed only by the holder that has won the claim", "nodemanager/service/ownertransfers_claim.go",
+		"if len(r.GetSubmit()) > 0 && !oc.isSelf(x.owners[oid]) {", "if false && r != nil {",
+	},
+}
+
+// The seeds run in batches, until one of them fails.
+const batchSeeds, seedsMax = 250, 10_000
+
+var violation = regexp.MustCompile(`invariant [1-9]\d*: [^:\n]*`)
+
+func main() {
+	failed := false
+	for _, r := range reverts {
+		found, err := r.try(context.Background(), os.Args[1], os.Args[2:])
+		if err != nil {
+			failed, found = true, "FAIL: "+err.Error()
+		}
+		fmt.Printf("Without the check that %s:\n  %s\n", r.check, found)
+	}
+	if failed {
+		os.Exit(1)
+	}
+}
+
+// apply returns the file without the check. root is the root of the module.
+func (r revert) apply(root string) (string, error) {
+	source, err := os.ReadFile(filepath.Join(root, r.file)) //nolint:gosec // The path is one of this program.
+	if count := strings.Count(string(source), r.text); err == nil && count != 1 {
+		err = fmt.Errorf("%s has %q %d times: update the list of reverts", r.file, r.text, count)
+	}
+	return strings.Replace(string(source), r.text, r.replacement, 1), err
+}
+
+// try builds and runs the simulator without the check, and returns the first violation.
+func (r revert) try(ctx context.Context, overlay string, build []string) (found string, err error) {
+	dir, err := os.MkdirTemp("", "mobula-revert-")
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	if overlay, err = r.extend(overlay, dir); err != nil {
+		return "", err
+	}
+	simulator := filepath.Join(dir, "simulator.test")
+	arguments := slices.Concat(build[1:], []string{"-overlay", overlay, "-o", simulator, "./tests/simulator"})
+	if out, err := exec.CommandContext(ctx, build[0], arguments...).CombinedOutput(); err != nil { //nolint:gosec // The Makefile names the command.
+		return "", fmt.Errorf("build: %w\n%s", err, out)
+	}
+	runs := [][]string{{"-test.failfast", "-test.skip", "^TestSeeds$|Replay"}}
+	for seed := 1; seed < seedsMax; seed += batchSeeds {
+		runs = append(runs, []string{"-test.run", "^TestSeeds$", "-reports", "0", "-seed", strconv.Itoa(seed), "-seeds", strconv.Itoa(batchSeeds)})
+	}
+	for _, flags := range runs {
+		cmd := exec.CommandContext(ctx, simulator, flags...) //nolint:gosec // This program has built it.
+		cmd.Dir = "tests/simulator"
+		if out, err := cmd.CombinedOutput(); err != nil && violation.Match(out) {
+			return fmt.Sprintf("%s, with the flags %s", violation.Find(out), flags), nil
+		}
+	}
+	return "", fmt.Errorf("no scripted scenario and none of %d seeds violates an invariant", seedsMax)
+}
+
+// extend writes an overlay into dir that also replaces the file, and returns its path.
+func (r revert) extend(overlay, dir string) (string, error) {
+	var files struct{ Replace map[string]string }
+	encoded, err := os.ReadFile(overlay) //nolint:gosec // The Makefile names the file.
+	if err != nil {
+		return "", err
+	}
+	source, err := r.apply(".")
+	if err := errors.Join(err, json.Unmarshal(encoded, &files)); err != nil {
+		return "", err
+	}
+	overlay, files.Replace[r.file] = filepath.Join(dir, "overlay.json"), filepath.Join(dir, "source.txt")
+	if encoded, err = json.Marshal(files); err != nil {
+		return "", err
+	}
+	return overlay, errors.Join(os.WriteFile(overlay, encoded, 0o600), os.WriteFile(files.Replace[r.file], []byte(source), 0o600))
+}
