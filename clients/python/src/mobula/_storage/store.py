@@ -13,9 +13,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
+from functools import partial
 from typing import IO, TYPE_CHECKING, Any, TypeVar
 
 from mobula._storage.fsspec_listing import list_folder
+from mobula._storage.lookup import LISTED_FROM, trees_to_list
 from mobula._storage.retries import TRANSIENT_ERRORS, is_transient, retry
 
 if TYPE_CHECKING:
@@ -27,8 +29,8 @@ _Item = TypeVar("_Item")
 
 _REQUESTS_AT_ONCE = 32
 _CHUNK_BYTES = 8 << 20
-_LISTED_FROM = 256
-"""For so many paths in one folder, the folder is listed. A request lists 1,000 names, but the folder may have far more than are wanted."""
+_LISTS_TREES_AT_ONCE = ("gcs", "s3")
+"""These file systems of Arrow list a tree without a request for each folder."""
 _CODECS = {".bz2": "bz2", ".gz": "gzip", ".lz4": "lz4", ".zst": "zstd"}
 """The endings by which Arrow detects a compression."""
 
@@ -78,15 +80,19 @@ class Store:
         """Returns ``info`` for each path, with few round trips."""
         if self.is_local:
             return list(map(self.info, paths))
-        crowded = [folder for folder, count in Counter(map(posixpath.dirname, paths)).items() if folder and count >= _LISTED_FROM]
-        known = {info.path: info for listed in at_once(self._try_listing, crowded) for info in listed if info.is_file}
+        crowded = {folder for folder, count in Counter(map(posixpath.dirname, paths)).items() if folder and count >= LISTED_FROM}
+        listings = at_once(self._try_listing, list(crowded))
+        if self._unwrapped("")[0].type_name in _LISTS_TREES_AT_ONCE:
+            scattered = [path for path in dict.fromkeys(paths) if posixpath.dirname(path) not in crowded]
+            listings += at_once(partial(self._try_listing, recursive=True), trees_to_list(scattered, partial(at_once, self._try_listing)))
+        known = {info.path: info for listed in listings for info in listed if info.is_file}
         others = [path for path in dict.fromkeys(paths) if path not in known]
         known.update(zip(others, at_once(self.info, others), strict=True))
         return [known[path] for path in paths]
 
-    def _try_listing(self, folder: str) -> list[FileInfo]:
+    def _try_listing(self, folder: str, *, recursive: bool = False) -> list[FileInfo]:
         try:
-            return self.listing(folder)
+            return self.listing(folder, recursive=recursive)
         except OSError as error:
             if is_transient(error, self.retried):
                 raise

@@ -252,13 +252,20 @@ def test_a_working_dir_is_fetched_from_a_bucket(bucket):
 
 
 @on("s3")
-def test_a_read_of_2000_listed_objects_starts_soon(bucket):
+@pytest.mark.parametrize("layout", ["table/{}.parquet", "table/day={}/part.parquet"], ids=["one folder", "a folder each"])
+def test_a_read_of_2000_listed_objects_starts_within_five_seconds(bucket, layout):
     pq.write_table(pa.table({"id": [1]}), file := io.BytesIO())
-    keys = [f"table/{number}.parquet" for number in range(2000)]
+    keys = list(map(layout.format, range(2000)))
     at_once(lambda key: bucket.put(key, file.getvalue()), keys)
-    for read, requests_per_file in (data.read_binary_files, 0), (data.read_parquet, 1):  # Parquet's reader fetches every footer first.
+    data.read_parquet(bucket.path(keys[0])).take(1)  # This starts a worker, which imports Arrow.
+    for read in data.read_binary_files, data.read_parquet:
         bucket.proxy.configure(delay_s=0.03)
-        began, cpu = time.monotonic(), time.process_time()
+        began = time.monotonic()
         rows = read([bucket.path(key) for key in keys])
-        print(f"{read.__name__}: {time.monotonic() - began:.1f} s, {time.process_time() - cpu:.1f} s of CPU, {bucket.proxy.requests()} requests")
-        assert bucket.proxy.requests() < 10 + 2000 * requests_per_file and rows.count() == 2000
+        requests = bucket.proxy.requests()
+        assert len(rows.take(1)) == 1
+        seconds = time.monotonic() - began
+        print(f"{read.__name__}: {requests} requests before the first task, and the first row after {seconds:.1f} s")
+        assert requests < 64 and seconds < 5
+    bucket.proxy.configure()
+    assert rows.count() == 2000

@@ -1,0 +1,150 @@
+"""The footers of Parquet files, and the schema that they give."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from mobula._storage.lookup import evenly
+from mobula._storage.store import at_once
+from mobula.data._blocks import columns, unify
+from mobula.data._blocks.tables import Block
+from mobula.data._io.files import Files, reading, with_constants
+from mobula.data._io.paths import File
+from mobula.data._lazy import pa
+
+_SIZE_NEEDS_A_REQUEST = ("abfs", "gcs", "s3")
+"""These file systems of Arrow ask for the size of a file when they open it."""
+_SAMPLED_ABOVE, _SAMPLE_FILES = 256, 32
+"""Of more remote files than the first number, only so many footers are read before the rows. One round trip fetches that sample."""
+
+
+class Footer(NamedTuple):
+    """The schema of a file, and the rows and bytes of each row group."""
+
+    schema: pa.Schema
+    groups: list[tuple[int, int]]
+
+    @classmethod
+    def of(cls, schema: pa.Schema, metadata: Any) -> Footer:
+        """Takes the result of `read_metadata`."""
+        groups = [metadata.row_group(at) for at in range(metadata.num_row_groups)]
+        # The size in the footer is that of encoded values, which for repeated ones is next to nothing.
+        return cls(schema, [(g.num_rows, max(g.total_byte_size, 8 * g.num_rows * g.num_columns)) for g in groups])
+
+
+def read_metadata(file: File) -> tuple[pa.Schema, Any]:
+    """Returns the schema of a file, and its FileMetaData."""
+    import pyarrow.parquet as pq
+
+    def attempt() -> tuple[pa.Schema, Any]:
+        if file.store.filesystem.type_name in _SIZE_NEEDS_A_REQUEST:
+            from pyarrow.dataset import ParquetFileFormat
+
+            # Only a fragment accepts the size that the listing has returned. The schema must come from the reader that reads the rows.
+            metadata = ParquetFileFormat().make_fragment(file.path, file.store.filesystem, file_size=file.size).metadata
+            return pq.ParquetFile(pa.BufferReader(b""), metadata=metadata).schema_arrow, metadata
+        with file.store.open_once(file.path_here(), seekable=True) as stream:
+            reader = pq.ParquetFile(stream)
+            return reader.schema_arrow, reader.metadata
+
+    with reading(file.path):
+        return file.store.retry(attempt, file.path)
+
+
+class Footers:
+    """The footers of a source's files, each read once. ``given`` replaces the schema of every file.
+
+    Attributes:
+        sample: the files whose footers stand for all, or none. There is a sample only of many remote files, and only if it has one schema.
+        schema: the columns of all files. Until ``is_complete``, they are those of the sample and of the paths.
+    """
+
+    def __init__(self, files: Files, given: pa.Schema | None) -> None:
+        self._files, self.given, self.is_complete = files, given, False
+        self._known: dict[str, Footer] = {}
+        self.sample = evenly(files.found, _SAMPLE_FILES) if sum(not file.store.is_local for file in files.found) > _SAMPLED_ABOVE else []
+        schemas = [given or footer.schema for footer in self.of(self.sample)]
+        if schemas and all(schema == schemas[0] for schema in schemas):
+            self.schema = self._common_schema([schemas[0]] * len(files.found))
+        else:
+            self.sample = []
+            self.complete()
+
+    def of(self, files: Sequence[File]) -> list[Footer]:
+        """Returns the footers of some files."""
+        missing = {file.path: file for file in files if file.path not in self._known}
+        self._known.update(zip(missing, at_once(lambda file: Footer.of(*read_metadata(file)), list(missing.values())), strict=True))
+        return [self._known[file.path] for file in files]
+
+    def complete(self) -> None:
+        """Reads all footers. Raises ValueError, which names a file, if the types of a column conflict."""
+        if not self.is_complete:
+            self.schema = self._common_schema([self.given or footer.schema for footer in self.of(self._files.found)])
+            self.is_complete = True
+
+    def _common_schema(self, schemas: Sequence[pa.Schema]) -> pa.Schema:
+        found: dict[str, list[tuple[File, pa.DataType]]] = {}
+        previous, types = None, {}
+        for file, schema in zip(self._files.found, schemas, strict=True):
+            constants = self._files.constants(file)
+            shape = schema, [(name, type(value)) for name, value in constants.items()]
+            if previous is None or shape[1] != previous[1] or not schema.equals(previous[0], check_metadata=True):
+                previous, types = shape, _types(schema, constants)
+            for name, kind in types.items():
+                found.setdefault(name, []).append((file, kind))
+        return pa.schema({name: _column_type(name, kinds) for name, kinds in found.items()})
+
+
+def widened(sampled: pa.Schema, sample: Iterable[File], file: File, schema: pa.Schema, constants: Mapping[str, object]) -> pa.Schema:
+    """Returns the schema for a sample and one more file. Raises ValueError, which names that file, if the types of a column conflict."""
+    types = dict(zip(sampled.names, sampled.types, strict=True))
+    for name, kind in _types(schema, constants).items():
+        if types.setdefault(name, kind) != kind:
+            types[name] = _column_type(name, [*((each, types[name]) for each in sample), (file, kind)])
+    return pa.schema(types)
+
+
+def with_tensors(block: Block) -> Block:
+    """Gives their shape back to tensors that Ray wrote, which Arrow reads as flat lists."""
+    for at, field in enumerate(block.schema):
+        metadata = field.metadata or {}
+        shape = metadata.get(b"ARROW:extension:metadata", b"")
+        if metadata.get(b"ARROW:extension:name", b"").startswith(b"ray.data.arrow_tensor") and shape.startswith(b"["):
+            kind = pa.fixed_shape_tensor(field.type.value_type, json.loads(shape))
+            block = block.set_column(at, field.name, kind.wrap_array(columns.whole(block.column(at)).cast(kind.storage_type)))
+    return block
+
+
+def _types(schema: pa.Schema, constants: Mapping[str, object]) -> dict[str, pa.DataType]:
+    """Returns the types of the columns that a file and its path give."""
+    return {field.name: field.type for field in with_constants(with_tensors(pa.Table.from_batches([], schema)), constants).schema}
+
+
+def _column_type(name: str, kinds: Sequence[tuple[File, pa.DataType]]) -> pa.DataType:
+    try:
+        return _common_type(name, kinds)
+    except ValueError:  # The type of a column without values is a guess of its writer.
+        counts = at_once(lambda each: _has_values(each[0], name), kinds)
+        return _common_type(name, [each for each, does_count in zip(kinds, counts, strict=True) if does_count] or kinds[:1])
+
+
+def _has_values(file: File, name: str) -> bool:
+    """Reports whether a column of a file may have a value, by the statistics in its footer."""
+    _, footer = read_metadata(file)
+    leaves = [at for at in range(footer.num_columns) if footer.schema.column(at).path == name]
+    chunks = [footer.row_group(group).column(at) for group in range(footer.num_row_groups) for at in leaves]
+    return not leaves or any(chunk.num_values and (not chunk.is_stats_set or chunk.statistics.null_count != chunk.num_values) for chunk in chunks)
+
+
+def _common_type(name: str, kinds: Sequence[tuple[File, pa.DataType]]) -> pa.DataType:
+    """Returns the type of a column for its types in files. Raises ValueError, which names a file, if there is none."""
+    known = pa.schema([])
+    for file, kind in kinds:
+        if known.types != [kind]:
+            try:
+                known = unify.common_schema([known, pa.schema({name: kind})])
+            except ValueError:
+                raise ValueError(f"column {name!r} is {kind} in {file.path}, but {known.types[0]} in the files before it: give a schema") from None
+    return known.types[0]

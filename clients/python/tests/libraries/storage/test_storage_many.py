@@ -1,0 +1,102 @@
+"""Reads of many remote files start after few requests, and still give every column and row."""
+
+import io
+from collections import Counter
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.parquet as pq
+import pytest
+from buckets import Flat, flat_bucket
+from pyarrow import fs
+
+from mobula import data
+from mobula._storage.lookup import trees_to_list
+
+FILES, UNSAMPLED = 260, 1
+opened = Counter()
+
+
+class Counting(Flat):
+    def open_input_file(self, path):
+        opened[path] += 1
+        return super().open_input_file(path)
+
+
+@pytest.fixture
+def read(node, tmp_path):
+    """Reads files with one row each, of which one has other columns."""
+
+    def read(odd_columns, odd_at=UNSAMPLED, **options):
+        bucket = flat_bucket(tmp_path, Counting)
+        for number in range(FILES):
+            pq.write_table(pa.table({"id": [number], "price": [1], **(odd_columns if number == odd_at else {})}), file := io.BytesIO())
+            bucket.put(f"table/shop=a/{number:03}.parquet", file.getvalue())
+        opened.clear()
+        return data.read_parquet(bucket.path("table"), filesystem=bucket.given, **options)
+
+    return read
+
+
+def test_a_run_needs_only_a_sample_of_the_footers_and_a_count_needs_each_once(read):
+    rows = read({"id": [1, 1], "price": [2, 3]})
+    assert [row["id"] for row in rows.select_columns(["id"]).take(4)] == [0, 1, 1, 2] and len(opened) == 32
+    assert rows.count() == FILES + 1 and rows.columns() == ["id", "price", "shop"]
+    assert list(opened.values()) == [1] * FILES
+
+
+def test_a_file_outside_the_sample_keeps_its_columns_and_wider_types(read):
+    rows = read({"price": [1.5], "note": ["late"]})
+    expected = [{"id": 0, "price": 1.0, "shop": "a", "note": None}, {"id": 1, "price": 1.5, "shop": "a", "note": "late"}]
+    assert rows.take_all()[:2] == expected and len(opened) == 32
+    assert rows.schema().types[1] == pa.float64() and rows.take(1) == expected[:1]
+
+
+@pytest.mark.parametrize("options", [{"columns": ["note"]}, {"filter": pc.field("note") == "late"}, {"odd_at": FILES - 1}])
+def test_all_footers_are_read_if_the_sample_varies_or_lacks_a_column(read, options):
+    rows = read({"note": ["late"]}, **options)
+    assert len(opened) == FILES and "note" in rows.take(1)[0]
+
+
+def test_a_conflict_outside_the_sample_names_its_file(read):
+    rows = read({"price": ["free"]})
+    for use in rows.take_all, rows.count, rows.schema:
+        with pytest.raises(ValueError, match=r"'price' is string in bucket/table/shop=a/001\.parquet, but int64"):
+            use()
+
+
+def test_the_type_of_a_column_without_values_does_not_count_outside_the_sample(read):
+    assert [row["price"] for row in read({"price": pa.nulls(1, pa.string())}).take(3)] == [1, None, 1]
+
+
+DAYS = [f"b/table/day={day}/part" for day in range(300)]
+HOURS = [f"b/table/{month}/{day}/{hour}/part" for month in range(2) for day in range(10) for hour in range(24)]
+
+
+@pytest.mark.parametrize(
+    ("wanted", "others", "trees"),
+    [
+        (DAYS, [], ["b/table"]),
+        (DAYS[:255], [], []),
+        (DAYS, [f"b/table/day={day}/part" for day in range(300, 600)], ["b/table"]),
+        (DAYS, [f"b/table/day={day}/part" for day in range(300, 3000)], []),
+        (DAYS, [f"{path}{number}" for path in DAYS for number in range(20)], []),
+        (HOURS, ["b/logs/a"], ["b/table"]),
+        ([*DAYS, "b/extra/part"], ["b/logs/a"], ["b/table"]),
+        ([*DAYS, "other/part"], [], ["b/table"]),
+    ],
+)
+def test_a_tree_is_listed_only_if_it_has_little_but_the_wanted_paths(wanted, others, trees):
+    listed = []
+
+    def entries(folder):
+        listed.append(folder)
+        names = {path[len(folder) + 1 :].partition("/")[:2] for path in wanted + others if path.startswith(f"{folder}/")}
+        return [fs.FileInfo(f"{folder}/{name}", fs.FileType.Directory if slash else fs.FileType.File) for name, slash in sorted(names)]
+
+    assert trees_to_list(wanted, lambda folders: list(map(entries, folders))) == trees
+    assert len(listed) < 32 and "b/logs" not in listed
+
+
+def test_no_tree_is_listed_if_the_credentials_do_not_allow_listing():
+    assert trees_to_list(DAYS, lambda folders: [[] for _ in folders]) == []
