@@ -67,6 +67,20 @@ def test_the_benchmark_reports_no_memory_that_it_cannot_measure() -> None:
     assert (done.returncode, done.stdout) == (0, "") and "needs Linux" in done.stderr, done.stderr
 
 
+def test_a_checkpoint_is_flushed_with_the_call_of_this_system(tmp_path: Path) -> None:
+    program = """
+import sys
+from mobula._storage import disk
+commands = []
+sys.addaudithook(lambda event, args: commands.append(args[1]) if event == "fcntl.fcntl" else None)
+disk.sync(sys.argv[1:])
+print(*commands)
+"""
+    (tmp_path / "manifest").write_text("content")
+    done = run(sys.executable, "-c", program, tmp_path / "manifest", tmp_path)
+    assert (done.returncode, done.stdout.split()) == (0, ["51", "51"] if sys.platform == "darwin" else []), done.stderr  # 51 is F_FULLFSYNC.
+
+
 def test_doctor_says_that_a_node_serves_one_machine() -> None:
     assert "serves one machine" in " ".join(run(BINARY, "doctor").stdout.split())
 
