@@ -9,6 +9,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/machine"
+	"github.com/mobula-dev/mobula/internal/redact"
 	"github.com/mobula-dev/mobula/nodemanager/activity"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
@@ -73,7 +74,7 @@ func (t *task) repeated() bool {
 func (ar *activityRecorder) onDriver(j *job, pid int32) {
 	record := ar.ledger.Open(j.id, j.started)
 	ar.loop.goBackground(func() {
-		line := activity.Shorten(machine.This().CommandLine(int(pid)), activityTextMax)
+		line := activity.Shorten(redact.URLs(machine.This().CommandLine(int(pid))), activityTextMax)
 		ar.loop.lock()
 		defer ar.loop.unlock()
 		record.Entrypoint = line

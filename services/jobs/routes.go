@@ -138,7 +138,7 @@ func (s *service) serveSubmit(w http.ResponseWriter, r *http.Request) error {
 
 // visible returns details as the caller may see them.
 func visible(r *http.Request, d submission.Details) submission.Details {
-	d.RuntimeEnv = d.RuntimeEnv.WithoutLogins()
+	d = d.WithoutLogins()
 	if httproute.CallerOf(r.Context()).Role < httproute.Submit {
 		d.RuntimeEnv = d.RuntimeEnv.Redacted()
 	}

@@ -9,6 +9,8 @@ import (
 	"reflect"
 	"sync"
 	"time"
+
+	"github.com/mobula-dev/mobula/internal/redact"
 )
 
 // deployer gives configuration files to Serve's controller, one at a time. Importing the applications of a file can take minutes, so that
@@ -130,7 +132,7 @@ func (d *deployer) settle(status *fileStatus, err error) {
 	}
 	d.mu.Unlock()
 	if latest && err != nil && d.root.Err() == nil {
-		d.log.Warn("a Serve configuration was not deployed", "error", err)
+		d.log.Warn("a Serve configuration was not deployed", "error", redact.URLs(err.Error()))
 	}
 }
 

@@ -16,7 +16,7 @@ func hidesEnvVars(r *http.Request) bool {
 	return httproute.CallerOf(r.Context()).Role < httproute.Submit
 }
 
-// hideEnvVars hides the values of env_vars, and the logins in runtime environments, at any depth of a value, in place.
+// hideEnvVars hides the values of env_vars at any depth of a value, in place.
 func hideEnvVars(value any) {
 	switch v := value.(type) {
 	case []any:
@@ -30,9 +30,6 @@ func hideEnvVars(value any) {
 				v[key] = withoutValues(item)
 			case "serialized_runtime_env":
 				v[key] = serializedWithoutValues(item)
-			case "runtime_env":
-				hideEnvVars(item)
-				v[key] = withoutLogins(item)
 			default:
 				hideEnvVars(item)
 			}
@@ -40,13 +37,10 @@ func hideEnvVars(value any) {
 	}
 }
 
-// withoutLogins returns a runtime environment without the secrets in its URLs.
-func withoutLogins(runtimeEnv any) any {
-	text, _ := json.Marshal(runtimeEnv) // It was parsed from JSON.
-	if shown := redact.URLs(string(text)); shown != string(text) {
-		return json.RawMessage(shown)
-	}
-	return runtimeEnv
+// withoutLogins returns a value for an answer, without the secrets in its URLs. No role sees those.
+func withoutLogins(value any) json.RawMessage {
+	text, _ := json.Marshal(value) // It was parsed from JSON.
+	return json.RawMessage(redact.URLs(string(text)))
 }
 
 func withoutValues(envVars any) any {

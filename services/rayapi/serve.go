@@ -10,6 +10,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/httproute"
+	"github.com/mobula-dev/mobula/internal/redact"
 )
 
 const (
@@ -70,7 +71,7 @@ func (s *serveAPI) put(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	err := s.deployer.deploy(ctx, config)
 	if refused, ok := errors.AsType[*refusedError](err); ok {
-		err = badRequest("The configuration is not valid: %v", refused)
+		err = badRequest("The configuration is not valid: %s", redact.URLs(refused.Error()))
 	}
 	if err != nil {
 		respondPlain(w, err)
@@ -109,7 +110,7 @@ func (s *serveAPI) get(w http.ResponseWriter, r *http.Request) {
 			hideEnvVars(cell[Row](applications, name)["deployed_app_config"])
 		}
 	}
-	httproute.WriteJSON(w, http.StatusOK, details)
+	httproute.WriteJSON(w, http.StatusOK, withoutLogins(details))
 }
 
 // runs reports whether Serve runs. That needs no Python.

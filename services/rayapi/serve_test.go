@@ -115,6 +115,18 @@ func TestOnlyAValidFileOrAShutdownInterruptsAnImport(t *testing.T) {
 	want(t, h, 200, noApplications, get)
 }
 
+func TestNoRoleSeesTheLoginsOfAServeFile(t *testing.T) {
+	t.Parallel()
+	s := openServe(t, "")
+	const config = `{"applications":[{"args":{"db":"postgres://me:s3cret@db/shop"},"runtime_env":{"working_dir":"https://host/a.zip?a=1&sig=s3cret"}}]}`
+	s.deployer.status = &fileStatus{config: []byte(config), received: time.Unix(1, 0), failure: "https://me:s3cret@host/model was not found"}
+	for _, role := range []httproute.Role{httproute.Read, httproute.Submit, httproute.Write} {
+		if answer := want(t, routesAs(role, s), 200, `"working_dir":"https://host/a.zip?***"`, get); strings.Contains(answer, "s3cret") {
+			t.Errorf("the role %v gets %s", role, answer)
+		}
+	}
+}
+
 func TestAnImportChangesOnlyTheStatusOfWhatItChanges(t *testing.T) {
 	t.Parallel()
 	const config = `{"applications":[{"name":"same"},{"name":"changed","args":{"a":1}},{"name":"later"}]}`

@@ -1,6 +1,11 @@
 package submission
 
-import "slices"
+import (
+	"maps"
+	"slices"
+
+	"github.com/mobula-dev/mobula/internal/redact"
+)
 
 // The values of Details.Type.
 const (
@@ -73,6 +78,19 @@ func (r Record) Details() Details {
 	}
 	if d.RuntimeEnv == nil {
 		d.RuntimeEnv = RuntimeEnv{}
+	}
+	return d
+}
+
+// WithoutLogins returns the details without the secrets in their URLs.
+func (d Details) WithoutLogins() Details {
+	d.Entrypoint, d.Message, d.RuntimeEnv = redact.URLs(d.Entrypoint), redact.URLs(d.Message), d.RuntimeEnv.WithoutLogins()
+	d.Metadata, d.Earlier = maps.Clone(d.Metadata), slices.Clone(d.Earlier)
+	for key, value := range d.Metadata {
+		d.Metadata[key] = redact.URLs(value)
+	}
+	for i := range d.Earlier {
+		d.Earlier[i].Message = redact.URLs(d.Earlier[i].Message)
 	}
 	return d
 }

@@ -184,3 +184,15 @@ func TestAnArchiveMayBeInABucketAndItsLoginIsNotShown(t *testing.T) {
 		t.Errorf("the environment is shown with %s", got)
 	}
 }
+
+func TestDetailsShowNoLogin(t *testing.T) {
+	t.Parallel()
+	const uri = "s3://key:s3cret@bucket/a"
+	stored := Details{Entrypoint: "python a.py " + uri, Message: uri, Metadata: map[string]string{"input": uri}, Earlier: []Attempt{{Message: uri}}}
+	if shown, _ := json.Marshal(stored.WithoutLogins()); strings.Count(string(shown), "s3://***@bucket/a") != 4 {
+		t.Errorf("the details are shown as %s", shown)
+	}
+	if stored.Metadata["input"] != uri || stored.Earlier[0].Message != uri {
+		t.Errorf("the stored details have changed: %v", stored)
+	}
+}

@@ -18,6 +18,7 @@ import mobula
 from mobula import serve
 from mobula._program.lookup import long_running_address
 from mobula._runtime_env import merge, snapshot
+from mobula._storage.uris import redact
 from mobula.serve import _actors, _api, _manifest
 from mobula.serve._deploy import deploy_config
 from mobula.serve._specs import AppSpec
@@ -211,7 +212,7 @@ def _status(options: argparse.Namespace) -> None:
     status = serve.status()
     if options.name is not None and options.name not in status.applications:
         raise RayServeException(f"there is no application {options.name!r}")
-    print(json.dumps(dataclasses.asdict(status if options.name is None else status.applications[options.name]), indent=2))
+    print(json.dumps(_without_logins(dataclasses.asdict(status if options.name is None else status.applications[options.name])), indent=2))
 
 
 def _config(options: argparse.Namespace) -> None:
@@ -219,7 +220,15 @@ def _config(options: argparse.Namespace) -> None:
     entries = [entry for name, entry in (_api.call_if_running("entries") or {}).items() if options.name in (None, name)]
     if options.name is not None and not entries:
         raise RayServeException(f"no application {options.name!r} has been deployed from a file")
-    print("---\n".join(map(_manifest.to_yaml, entries)) or "# No application has been deployed from a file.\n", end="")
+    print("---\n".join(map(_manifest.to_yaml, _without_logins(entries))) or "# No application has been deployed from a file.\n", end="")
+
+
+def _without_logins(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: _without_logins(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return list(map(_without_logins, value))
+    return redact(value) if isinstance(value, str) else value
 
 
 def _shutdown(options: argparse.Namespace) -> None:

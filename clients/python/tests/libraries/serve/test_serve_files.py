@@ -62,13 +62,14 @@ def test_a_file_is_declarative(command, monkeypatch):
     address = mobula.init(num_cpus=4)["address"]
     config = yaml.safe_load(BUILT_BY_RAY.read_text())
     (shop,) = config["applications"]
-    shop["runtime_env"] = {"working_dir": "code", "env_vars": {"SHOP_MODEL": "production"}}
+    shop["runtime_env"] = {"working_dir": "code", "env_vars": {"SHOP_MODEL": "production", "SHOP_DB": "postgres://me:s3cret@db/shop"}}
     config["applications"].append({"name": "word", "route_prefix": "/word", "import_path": "word:app", "runtime_env": {"working_dir": "code"}})
     deploy_config(config)
     url = serve.connect().root_url
     first = requests.get(url).json()
     assert first == {"pid": first["pid"], "model": "production", "threads": "2", "price": 1, "calls": 1}
-    assert list(yaml.safe_load_all(command("config", "--address", address))) == config["applications"]
+    shown = command("config", "--address", address)
+    assert "s3cret" not in shown and list(yaml.safe_load_all(shown.replace("***", "me:s3cret"))) == config["applications"]
 
     deployed = serve.status().applications["app1"]
     del config["applications"][1]
