@@ -43,6 +43,10 @@ PAUSES_S: Sequence[float] = (0.25, 0.5, 1, 2, 4, 8, 16, 16, 16)
 """The longest pause before each further attempt. Each is shortened by up to a half, so that many workers do not retry at the same moment."""
 
 _ADVICE = "check the endpoint, the network and the service's request limit"
+_DENIALS = ("AWS Error ACCESS_DENIED", "Azure Error: [Auth", "google::cloud::Status(PERMISSION_DENIED", "google::cloud::Status(UNAUTHENTICATED")
+_DENIAL_ADVICE = (
+    "Check the credentials and what they allow. Each node needs its own, because those in the driver's environment do not reach the workers."
+)
 _CAUSES_MAX = 8
 _SILENT_RETRIES = 3
 _jitter = random.SystemRandom()  # A retry must not change what the program's seeded generator draws.
@@ -70,7 +74,10 @@ class Attempts:
 
     def pause(self, error: Exception) -> bool:
         """Waits before the next attempt. Returns False at once if the error is permanent, or if no attempt is left."""
-        if not is_transient(error, self._texts) or any(note.endswith(_ADVICE) for note in getattr(error, "__notes__", ())):
+        notes = getattr(error, "__notes__", ())
+        if any(text in str(error) for text in _DENIALS) and _DENIAL_ADVICE not in notes:
+            error.add_note(_DENIAL_ADVICE)
+        if not is_transient(error, self._texts) or any(note.endswith(_ADVICE) for note in notes):
             return False  # An operation within this one has used up its attempts, if the error has the note.
         if self.failures == len(PAUSES_S):
             error.add_note(f"{self._path} was tried {self.failures + 1} times: {_ADVICE}")

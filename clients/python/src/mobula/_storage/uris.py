@@ -49,6 +49,11 @@ class Uri(NamedTuple):
         return cls(scheme, authority, key, options[1] if options else "")
 
     @property
+    def has_settings(self) -> bool:
+        """Whether the URI configures its file system with a password or with options."""
+        return bool(self.options) or ":" in self.authority.rpartition("@")[0]
+
+    @property
     def path(self) -> str:
         """The bucket or container, followed by the key."""
         login, _, host = self.authority.rpartition("@")

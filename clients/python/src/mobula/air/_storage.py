@@ -6,6 +6,8 @@ import os
 import tempfile
 from typing import TypeAlias
 
+from mobula._storage.uris import redact
+
 StrPath: TypeAlias = str | os.PathLike[str]
 
 
@@ -13,7 +15,7 @@ def local_path(path: StrPath) -> str:
     """Returns the absolute form of a path or a file:// URI. Raises ValueError for any other URI."""
     text = os.fspath(path).removeprefix("file://").removeprefix("local://")
     if "://" in text:
-        raise ValueError(f"{text} is not a directory on this machine: use Checkpoint(uri).as_directory() to get a local copy")
+        raise ValueError(f"{redact(text)} is not a directory on this machine: use Checkpoint(uri).as_directory() to get a local copy")
     return os.path.abspath(os.path.expanduser(text))
 
 

@@ -64,6 +64,22 @@ def test_an_invalid_uri_is_refused_without_its_password(text):
     assert "secret" not in str(caught.value)
 
 
+@pytest.mark.parametrize("text", ["s3://user:secret@b/a", "gs://b/a?signature=secret"])
+def test_a_uri_with_settings_is_refused_beside_a_file_system(tmp_path, text):
+    with pytest.raises(ValueError, match="give the path within it") as caught:
+        data.read_csv(text, filesystem=flat_bucket(tmp_path).filesystem)
+    assert "secret" not in str(caught.value)
+
+
+def test_a_denied_request_says_once_where_credentials_are_needed():
+    def denied():
+        raise OSError("AWS Error ACCESS_DENIED during HeadObject operation: No response body.")
+
+    with pytest.raises(OSError, match="Each node needs its own") as caught:
+        retries.retry(lambda: retries.retry(denied, "b/a"), "b/a")
+    assert len(caught.value.__notes__) == 1
+
+
 @pytest.mark.parametrize(
     ("text", "shown"),
     [

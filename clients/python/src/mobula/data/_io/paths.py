@@ -63,6 +63,8 @@ class Places:
             raise ValueError(f"{path!r} is no path")
         system, text = self._filesystem, os.fspath(path).removeprefix("local://")
         if self._is_given or "://" not in text:
+            if "://" in text and Uri.parse(text).has_settings:
+                raise ValueError(f"with a file system, give the path within it, and not a URI with a password or options: {redact(text)}")
             text = text.split("://", 1)[-1]
         elif text.startswith(("http://", "https://", "example://")):
             raise ValueError(f"{redact(text)} is not in a supported file system: download it, and give its path")
