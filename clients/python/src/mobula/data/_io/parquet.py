@@ -77,7 +77,7 @@ class _WholeFileReader:
 
 
 def _batch_rows(groups: Sequence[tuple[int, int]], block_bytes: int) -> int:
-    rows, size = (sum(each) for each in zip(*groups, strict=True))
+    rows, size = sum(rows for rows, _ in groups), sum(size for _, size in groups)
     return max(1, math.ceil(rows / max(1, round(size / block_bytes))))
 
 
