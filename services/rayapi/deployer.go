@@ -23,6 +23,7 @@ type deployer struct {
 	stop     context.CancelFunc
 	programs sync.WaitGroup // the goroutines that own a program
 	turn     chan struct{}  // is held by the request that changes Serve
+	valid    []byte         // the latest file that has passed its check; guarded by turn
 
 	mu     sync.Mutex // guards the fields below
 	last   *change    // the latest deployment or shutdown; nil before the first
@@ -70,6 +71,9 @@ func takeTurn(ctx context.Context, turn chan struct{}) (release func(), _ error)
 }
 
 // deploy returns when a file has been checked. A file that is not valid changes nothing.
+//
+// KubeRay waits only two seconds for the answer, and Python may need longer to start. So the deployment goes on if ctx is canceled during the
+// check, and a repeated request does not wait for another check.
 func (d *deployer) deploy(ctx context.Context, config Row) error {
 	status := &fileStatus{received: time.Now()}
 	status.config, _ = json.Marshal(config) // It was just parsed.
@@ -77,7 +81,21 @@ func (d *deployer) deploy(ctx context.Context, config Row) error {
 	if err != nil {
 		return err
 	}
-	defer release()
+	outcome := make(chan error, 1)
+	d.programs.Go(func() {
+		defer release()
+		outcome <- d.begin(status)
+	})
+	select {
+	case err := <-outcome:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// begin starts to import a file, once the file is known to be valid. The caller holds the turn.
+func (d *deployer) begin(status *fileStatus) error {
 	if before := d.unsubmitted(); before != nil && before.failure == "" && bytes.Equal(before.config, status.config) {
 		return nil
 	}
@@ -85,16 +103,26 @@ func (d *deployer) deploy(ctx context.Context, config Row) error {
 	if err != nil {
 		return err
 	}
-	if err := p.ask(ctx, bytes.Clone(status.config), nil); err != nil {
+	check := sync.OnceValue(func() error {
+		ctx, cancel := context.WithTimeout(d.root, serveTimeout)
+		defer cancel()
+		return p.ask(ctx, bytes.Clone(status.config), nil)
+	})
+	if !bytes.Equal(d.valid, status.config) && check() != nil {
 		p.finish()
-		return err
+		return check()
 	}
+	d.valid = status.config
 	previous, own := d.replace(status, p.cancel)
 	d.programs.Go(func() {
 		defer close(own.done)
 		defer p.finish()
+		err := check()
 		previous.wait()
-		d.settle(status, p.ask(d.root, nil, nil))
+		if err == nil {
+			err = p.ask(d.root, nil, nil)
+		}
+		d.settle(status, err)
 	})
 	return nil
 }

@@ -3,12 +3,14 @@ package rayapi
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -28,6 +30,10 @@ func init() {
 	}
 	input := bufio.NewReader(os.Stdin)
 	file, _ := input.ReadString('\n')
+	if _, fifo, found := strings.Cut(file, `"import_path":"waits for `); found {
+		fifo, _, _ = strings.Cut(fifo, `"`)
+		_, _ = os.ReadFile(fifo)
+	}
 	switch {
 	case strings.Contains(file, "crashes"):
 		fmt.Fprintln(os.Stderr, "No module named mobula")
@@ -113,6 +119,31 @@ func TestOnlyAValidFileOrAShutdownInterruptsAnImport(t *testing.T) {
 	want(t, h, 200, "", put("hangs:app"))
 	want(t, h, 200, "", "DELETE "+servePath)
 	want(t, h, 200, noApplications, get)
+}
+
+func TestAFileIsDeployedEvenIfItsSenderCannotWaitForTheCheck(t *testing.T) {
+	t.Parallel()
+	self, err := os.Executable()
+	fifo := filepath.Join(t.TempDir(), "fifo")
+	if err := errors.Join(err, syscall.Mkfifo(fifo, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	d, config := openServe(t, self).deployer, Row{"applications": []any{Row{"import_path": "waits for " + fifo}}}
+	ctx, giveUp := context.WithCancel(t.Context())
+	first := make(chan error, 1)
+	go func() { first <- d.deploy(ctx, config) }()
+	checking, err := os.OpenFile(fifo, os.O_WRONLY, 0) // The check has started when this returns, and finishes when the file is closed.
+	if err != nil {
+		t.Fatal(err)
+	}
+	giveUp()
+	if err := errors.Join(<-first, checking.Close()); !errors.Is(err, context.Canceled) {
+		t.Fatalf("the first request has returned %v", err)
+	}
+	wait.Until(t, "the import has run", func() bool { return d.unsubmitted() != nil && d.unsubmitted().failure != "" })
+	if err := d.deploy(t.Context(), config); err != nil { // Its check never finishes.
+		t.Error(err)
+	}
 }
 
 func TestNoRoleSeesTheLoginsOfAServeFile(t *testing.T) {
