@@ -3,6 +3,8 @@
 package errorvalue
 
 import (
+	"slices"
+
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
@@ -18,6 +20,15 @@ func Encode(e *mobulav1.ErrorValue) []byte {
 		panic("invariant: a Value encodes: " + err.Error())
 	}
 	return b
+}
+
+// WithRefs returns a copy of an encoded error that also has these concatenated object ids as its refs.
+func WithRefs(encoded, refs []byte) []byte {
+	field, err := (&mobulav1.Value{Refs: refs}).MarshalVT()
+	if err != nil {
+		panic("invariant: a Value encodes: " + err.Error())
+	}
+	return slices.Concat(encoded, field) // Protobuf merges concatenated messages.
 }
 
 // Decode reads the error of an encoded Value. One that cannot be read is itself an error, of kind INTERNAL, that says so.

@@ -49,6 +49,8 @@ type Class struct {
 	PendingMax int32
 	// Capacity is how many calls run at the same time.
 	Capacity int
+	// Grouped means that the executor has a queue for each concurrency group, so it gets GroupedWindow calls at a time.
+	Grouped bool
 	// Detached means that an actor outlives its driver.
 	Detached bool
 	// remote means that another node owns the actors, and applies their real options.

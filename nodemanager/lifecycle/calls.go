@@ -12,6 +12,9 @@ import (
 // queued on the node, where they can be cancelled or moved.
 const Window = 1024
 
+// GroupedWindow replaces Window for an actor with concurrency groups. If the calls of one group fill the window, the other groups wait too.
+const GroupedWindow = 16 * Window
+
 // Caller identifies a sequence of calls that keep their order. Session is the session that has submitted them to this node. Origin tells
 // apart the processes whose calls a remote node forwards in one session.
 type Caller struct{ Origin, Session uint32 }
@@ -307,6 +310,9 @@ func (l *Machine) sendCalls(a *Actor) {
 		return
 	}
 	window := max(Window, a.class.Capacity)
+	if a.class.Grouped {
+		window = max(window, GroupedWindow)
+	}
 	for progress := true; progress && a.waiting > 0 && len(a.inFlight) < window; {
 		progress = l.sendFromQueue(a, &a.reconstructions, window) || l.sendFromQueue(a, &a.front, window)
 		if progress {

@@ -20,6 +20,13 @@ func (dp *dispatcher) onDone(s *session, payload []byte) error {
 	if err := m.UnmarshalVT(payload); err != nil {
 		return err
 	}
+	if m.GetHandle() == 0 && m.GetExitActor() { // The actor exits outside of a call.
+		if actors := s.worker.Actors(); len(actors) == 1 {
+			dp.actorExited(actorOf(actors[0]))
+			dp.loop.applyLifecycleEffects()
+		}
+		return nil
+	}
 	t := dp.running.get(m.GetHandle())
 	if t == nil { // The task was abandoned, and its results are resolved already.
 		dp.onAbandonedDone(s.worker, m.GetHandle(), m.GetRunNs())
@@ -74,15 +81,19 @@ func (dp *dispatcher) outcome(t *task, w *worker, m *mobulav1.Done) error {
 		return err
 	}
 	if m.GetExitActor() && t.Actor() != nil {
-		a := t.actor()
-		if a.tmpl.language != mobulav1.Language_LANGUAGE_GO && a.tmpl.capacity() > 1 { // The actor has waited for its running calls, and starts no others.
-			for _, call := range a.InFlight() {
-				call.MarkUnsent()
-			}
-		}
-		dp.actors.end(a, a.Identity().Exited(), false)
+		dp.actorExited(t.actor())
 	}
 	return nil
+}
+
+// actorExited stops an actor that has asked to exit.
+func (dp *dispatcher) actorExited(a *actor) {
+	if a.tmpl.language != mobulav1.Language_LANGUAGE_GO && a.tmpl.capacity() > 1 { // The actor has waited for its running calls, and starts no others.
+		for _, call := range a.InFlight() {
+			call.MarkUnsent()
+		}
+	}
+	dp.actors.end(a, a.Identity().Exited(), false)
 }
 
 // succeeded resolves the results of a task and finishes the task.

@@ -354,6 +354,7 @@ func (ot *objectTable) isAnswered(s *session, m *mobulav1.Blocked) bool {
 // unknownObject returns the error for an object that the node does not know.
 func unknownObject(oid id.Object) *mobulav1.ErrorValue {
 	e := errorreason.ObjectLost(oid, "is not known to this node: every hold on it was dropped, or its job has ended")
+	e.Reason = mobulav1.ErrorReason_ERROR_REASON_OBJECT_FREED
 	e.Hint = "keep a ref to the object, or to a value that contains it, for as long as it is needed"
 	return e
 }

@@ -264,6 +264,7 @@ func lostWithNodeError(o *ownership.Object, l *link, cause *mobulav1.ErrorValue)
 		return ownerLostError(o, b, l.node, cause)
 	}
 	e := errorreason.ObjectLost(o.ID, "was lost with its node: %s", cause.GetMessage())
+	e.Reason = mobulav1.ErrorReason_ERROR_REASON_OBJECT_NOT_RECONSTRUCTED
 	e.Hint = lostObjectHint
 	if t, ok := o.Producer.(*task); ok && t.actor() != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		e.Hint = t.actor().whyNotReconstructed(t)
@@ -276,6 +277,7 @@ func lostWithNodeError(o *ownership.Object, l *link, cause *mobulav1.ErrorValue)
 // the hint can name only the function that returned a ref to it.
 func ownerLostError(o *ownership.Object, b *borrowedObject, owner id.Node, cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 	e := errorreason.ObjectLost(o.ID, "was lost with its owner, the node on which a task had put it or submitted its task: %s", cause.GetMessage())
+	e.Reason = mobulav1.ErrorReason_ERROR_REASON_OBJECT_OWNER_DIED
 	hint := fmt.Sprintf("run %s again to get a new ref; if a value must outlive its node, return the value instead of a ref", cmp.Or(b.returnedBy, "the task"))
 	e.Node, e.Cause, e.Hint = owner.String(), cause, errorreason.Hint(cause, hint)
 	return e
@@ -284,6 +286,7 @@ func ownerLostError(o *ownership.Object, b *borrowedObject, owner id.Node, cause
 // ownerUnreachableError returns the error of a borrowed object whose owner is alive, but does not answer.
 func ownerUnreachableError(o *ownership.Object, owner peerref.Ref, cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 	e := errorreason.ObjectLost(o.ID, "cannot be read, because this node cannot reach its owner, node %v at %s", owner.Node, owner.Address)
+	e.Reason = mobulav1.ErrorReason_ERROR_REASON_OBJECT_UNREACHABLE
 	e.Node, e.Cause, e.Hint = owner.Node.String(), cause, "check the network between the two nodes"
 	return e
 }

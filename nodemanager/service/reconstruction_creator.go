@@ -26,6 +26,7 @@ func (rs *reconstructor) repeatAtCreator(l *link, a *actor, runs []*task) {
 				case t.Done():
 				case callee == nil || !callee.callable():
 					e := errorreason.ObjectLost(t.first.ID, "was lost with its node, and %s has no actor to repeat the call", l.name())
+					e.Reason = mobulav1.ErrorReason_ERROR_REASON_OBJECT_NOT_RECONSTRUCTED
 					e.Hint = "keep a handle to the actor for as long as its results are needed, and leave it a restart"
 					rs.tasks.fail(t, e)
 				default:

@@ -177,6 +177,7 @@ func (ro *remoteObjects) keepCopy(s *session, oid id.Object, stamp uint32, encod
 // pullFailedError returns the error of an object that could not be pulled and cannot be reconstructed.
 func pullFailedError(oid id.Object, l *link, err error) *mobulav1.ErrorValue {
 	e := errorreason.ObjectLost(oid, "could not be pulled from %s: %v", l.name(), err)
+	e.Reason = mobulav1.ErrorReason_ERROR_REASON_OBJECT_UNREACHABLE
 	e.Node, e.Hint = l.node.String(), lostObjectHint
 	return e
 }

@@ -254,6 +254,9 @@ func (sb *spillback) onResult(s *session, m *mobulav1.Result) error {
 		if why := m.GetReturned(); why != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 			sb.onCallReturned(t, why, errorvalue.Decode(v.Encoded), sb.loop.now()-e.sent)
 		} else {
+			if len(v.Refs) > 0 { // The peer holds the error until this node has borrowed its stored parts.
+				sb.remote.trackResult(l, o, v, false)
+			}
 			sb.onForwardedFailed(l, t, v, sb.loop.now()-e.sent)
 		}
 		return nil

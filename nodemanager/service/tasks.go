@@ -404,7 +404,7 @@ func (ts *taskTable) onFailed(t *task, e lifecycle.Effect) {
 	encoded := ts.encodeError(t, withMissingDirectory(t, withUsedRetries(t, why)))
 	for o := range t.results {
 		if !ts.remote.returnResult(t, o, encoded) {
-			ts.objects.resolve(o, failedValue(encoded))
+			ts.objects.resolve(o, failedValueWithParts(ts.dir, t, why, encoded))
 		}
 	}
 	ts.reconstruction.taskFailed(t, encoded)

@@ -106,6 +106,7 @@ func lifecycleSpec(t *template, l *limits) lifecycle.Spec {
 			Restarts: o.GetMaxRestarts(), CallRetries: o.GetMaxTaskRetries(), OutOfOrder: o.GetAllowOutOfOrderExecution(),
 			Detached: o.GetLifetime() == mobulav1.Lifetime_LIFETIME_DETACHED,
 			Limited:  o.MaxPendingCalls != nil && o.GetMaxPendingCalls() >= 0, PendingMax: o.GetMaxPendingCalls(), Capacity: t.capacity(),
+			Grouped: python && len(o.GetConcurrencyGroups()) > 0,
 		}
 	}
 	return s

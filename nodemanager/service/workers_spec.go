@@ -28,6 +28,8 @@ const (
 	envChurn = "MOBULA_CHURN"
 	// importsMax limits the packages of a template, because each has a zygote. importBytesMax limits the length of a name.
 	importsMax, importBytesMax = 16, 256
+	// onlyListed is the suffix of a result of importsKey whose workers must have no other preloaded package.
+	onlyListed = "\x00"
 )
 
 // workerSpec says how a worker of a job is started. The caller adds the worker's id.
@@ -201,6 +203,9 @@ func importsKey(t *template) string {
 			return ""
 		}
 	}
+	if t.frame.GetOnlyListedImports() && t.job.workers.env[envPreload] != "" { // Otherwise no zygote has further packages.
+		return strings.Join(names, ",") + onlyListed
+	}
 	return strings.Join(names, ",")
 }
 
@@ -210,7 +215,10 @@ func addImports(spec *workerpool.Spec, j *job, key string) {
 		j.workers.plainStarts++
 		return
 	}
-	spec.Imports, spec.Preload = strings.Split(key, ","), nil
+	spec.Preload = nil
+	if key, spec.OnlyImports = strings.CutSuffix(key, onlyListed); key != "" {
+		spec.Imports = strings.Split(key, ",")
+	}
 }
 
 // prestartMax limits how many workers are started before they are needed.

@@ -129,6 +129,8 @@ type Spec struct {
 	Preload map[string]string
 	// Imports lists slow packages. The worker waits for a zygote that has imported them in this order. It has no effect without Fork.
 	Imports []string
+	// OnlyImports means that the worker is never forked from the preloaded zygote, or from a descendant of that zygote.
+	OnlyImports bool
 }
 
 // withheldEnv lists the variables that workers never inherit from their node. A job may still set them.

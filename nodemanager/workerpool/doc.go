@@ -43,7 +43,7 @@
 //
 // Spec.Preload requests a second zygote, which imports more before it becomes ready. Pool.Preload or the start of a second worker starts
 // it. No worker waits for it: workers are forked from the first zygote until the second replaces it. If the second zygote fails to
-// start, it is not tried again.
+// start, it is not tried again. Once it has replaced the first, workers with Spec.OnlyImports get zygotes of their own.
 //
 // Workers do wait for Spec.Imports. Each of its packages has a zygote, which is forked from the zygote of the previous package by a request
 // with "import". Lists with the same beginning therefore share those imports, and a zygote that has workers never runs a slow import. If an

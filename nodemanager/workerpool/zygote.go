@@ -47,6 +47,8 @@ type zygoteSlot struct {
 type zygote struct {
 	worker id.Worker // identifies the zygote among the pool's processes
 	parent *zygote   // the zygote that forks it; nil if it is started by exec
+	// hasPreload means that it is the preloaded zygote or a descendant of it. It is set before the zygote is started.
+	hasPreload bool
 
 	up     chan struct{} // closed when its takeover has succeeded or failed
 	proc   *Process      // set before up is closed, if the process started; guarded by Pool.mu until then
@@ -152,7 +154,7 @@ func (p *Pool) startZygote(spec Spec) (*zygote, error) {
 	if p.closed {
 		return nil, ErrClosed
 	}
-	key := zygoteKey(spec)
+	key := p.avoidPreloaded(zygoteKey(spec), spec)
 	n := p.zygoteSlots[key]
 	if n == nil {
 		n = &zygoteSlot{job: spec.Job, key: key}

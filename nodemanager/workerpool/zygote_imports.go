@@ -40,6 +40,7 @@ func (p *Pool) claimImport(parent *zygote, spec Spec, first, key, name string) *
 	if p.closed || p.zygoteSlots[first] == nil { // The job has finished.
 		return nil
 	}
+	key = p.avoidPreloaded(key, spec)
 	n := p.zygoteSlots[key]
 	if n == nil {
 		n = &zygoteSlot{job: spec.Job, key: key, imports: name}
@@ -51,7 +52,7 @@ func (p *Pool) claimImport(parent *zygote, spec Spec, first, key, name string) *
 		}
 		p.trimIdleZygotes(spec.Job, true)
 		n.zygote = p.newZygote(n)
-		n.zygote.parent = parent
+		n.zygote.parent, n.zygote.hasPreload = parent, parent.hasPreload
 		parent.claim()
 		spec.TakeoverTimeout = importTimeout
 		p.watchers.Add(1)

@@ -112,3 +112,35 @@ func TestTheEndOfAJobStopsItsImport(t *testing.T) {
 		return len(p.zygotes) == 0 && len(p.zygoteSlots) == 0
 	})
 }
+
+func TestAWorkerWithOnlyImportsNeverDescendsFromThePreloadedZygote(t *testing.T) {
+	t.Parallel()
+	p := open(t, Config{})
+	_, spec := importingSpecs(t, p)
+	start := func(only bool, imports ...string) *zygote {
+		s := spec(imports...)
+		s.OnlyImports = only
+		pr := p.startSpec(s)
+		p.ready(pr)
+		return pr.forked.zygote
+	}
+	first := start(false)
+	if start(true) != first {
+		t.Error("a further zygote was started although nothing is preloaded")
+	}
+	preloading := spec()
+	preloading.Preload = map[string]string{"MOBULA_PRELOAD": "two", "MOBULA_CHURN": "1"}
+	p.Preload(preloading)
+	wait.Until(t, "the preloaded zygote has replaced the first", func() bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.zygoteSlots[zygoteKey(preloading)].zygote != first
+	})
+	if !start(false, "one").parent.hasPreload {
+		t.Fatal("an ordinary worker does not descend from the preloaded zygote")
+	}
+	own := start(true)
+	if own.hasPreload || start(true, "one").parent != own {
+		t.Error("a worker has packages that it has not asked for")
+	}
+}

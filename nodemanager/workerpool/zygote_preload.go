@@ -17,9 +17,19 @@ func (p *Pool) Preload(spec Spec) {
 func (p *Pool) startPreloadedZygote(n *zygoteSlot, spec Spec) {
 	if len(spec.Preload) > 0 && n.preloaded == nil {
 		n.preloaded = p.newZygote(n)
+		n.preloaded.hasPreload = true
 		p.watchers.Add(1)
 		go p.runPreloadedZygote(n, n.preloaded, spec)
 	}
+}
+
+// avoidPreloaded returns the key of the slot that a worker uses instead of the slot with this key. The two differ only if the usual slot's
+// zygote has packages that the worker must not have. mu must be held.
+func (p *Pool) avoidPreloaded(key string, spec Spec) string {
+	if n := p.zygoteSlots[key]; spec.OnlyImports && n != nil && n.zygote != nil && n.zygote.hasPreload {
+		return key + "\x00\x00\x00"
+	}
+	return key
 }
 
 // runPreloadedZygote calls runZygote with the environment and timeout of a preloaded zygote.

@@ -47,7 +47,11 @@ export type ErrorReason =
   | "ACTOR_EXITED"
   | "ACTOR_OUT_OF_SCOPE"
   | "ACTOR_STOPPED"
-  | "ACTOR_OWNER_DIED";
+  | "ACTOR_OWNER_DIED"
+  | "OBJECT_NOT_RECONSTRUCTED"
+  | "OBJECT_OWNER_DIED"
+  | "OBJECT_UNREACHABLE"
+  | "OBJECT_FREED";
 
 /** Whether the work may have happened; "" where that does not apply. */
 export type Execution = "" | "not executed" | "may have executed" | "executed and failed";

@@ -5918,7 +5918,7 @@ type Done struct {
 	Failed bool `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
 	// The run time in nanoseconds.
 	RunNs int64 `protobuf:"varint,4,opt,name=run_ns,json=runNs,proto3" json:"run_ns,omitempty"`
-	// Whether the actor asked to exit in this call.
+	// Whether the actor asked to exit in this call. With the handle 0, the worker's only actor exits outside of any call.
 	ExitActor bool `protobuf:"varint,5,opt,name=exit_actor,json=exitActor,proto3" json:"exit_actor,omitempty"`
 	// Names of the registered errors in the chain, for retry_exceptions.
 	ErrorNames []string `protobuf:"bytes,6,rep,name=error_names,json=errorNames,proto3" json:"error_names,omitempty"`

@@ -776,6 +776,9 @@ type Template struct {
 	// Python packages that the code needs and that are slow to import, in the order of their import; at most 16. Its
 	// workers wait for a zygote that has imported them. A node may ignore the list.
 	Imports []string `protobuf:"bytes,14,rep,name=imports,proto3" json:"imports,omitempty"`
+	// Whether the code may change a setting before it imports a package. Its workers then get no preloaded package
+	// except those of `imports`.
+	OnlyListedImports bool `protobuf:"varint,15,opt,name=only_listed_imports,json=onlyListedImports,proto3" json:"only_listed_imports,omitempty"`
 	// For an actor with a name: a digest of its code, as "METHOD:DIGEST". If get_if_exists finds an actor whose digest
 	// differs although the same method has computed it, the caller is warned. It is empty if the digest is not known.
 	CodeDigest    string `protobuf:"bytes,30,opt,name=code_digest,json=codeDigest,proto3" json:"code_digest,omitempty"`
@@ -909,6 +912,13 @@ func (x *Template) GetImports() []string {
 		return x.Imports
 	}
 	return nil
+}
+
+func (x *Template) GetOnlyListedImports() bool {
+	if x != nil {
+		return x.OnlyListedImports
+	}
+	return false
 }
 
 func (x *Template) GetCodeDigest() string {
@@ -1315,7 +1325,7 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\x11_max_task_retriesB\x14\n" +
 	"\x12_max_pending_callsB\v\n" +
 	"\t_priorityB\x11\n" +
-	"\x0f_retry_delay_ns\"\xe8\x03\n" +
+	"\x0f_retry_delay_ns\"\x98\x04\n" +
 	"\bTemplate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.mobula.v1.TemplateKindR\x04kind\x12\x12\n" +
@@ -1336,7 +1346,8 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"executable\x18\f \x01(\tR\n" +
 	"executable\x12\x1a\n" +
 	"\bcontract\x18\r \x01(\tR\bcontract\x12\x18\n" +
-	"\aimports\x18\x0e \x03(\tR\aimports\x12\x1f\n" +
+	"\aimports\x18\x0e \x03(\tR\aimports\x12.\n" +
+	"\x13only_listed_imports\x18\x0f \x01(\bR\x11onlyListedImports\x12\x1f\n" +
 	"\vcode_digest\x18\x1e \x01(\tR\n" +
 	"codeDigest\"a\n" +
 	"\x06RefArg\x12\x1a\n" +

@@ -742,6 +742,16 @@ func (m *Template) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xf2
 	}
+	if m.OnlyListedImports {
+		i--
+		if m.OnlyListedImports {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x78
+	}
 	if len(m.Imports) > 0 {
 		for iNdEx := len(m.Imports) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.Imports[iNdEx])
@@ -1290,6 +1300,9 @@ func (m *Template) SizeVT() (n int) {
 			l = len(s)
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.OnlyListedImports {
+		n += 2
 	}
 	l = len(m.CodeDigest)
 	if l > 0 {
@@ -3868,6 +3881,26 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Imports = append(m.Imports, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
+		case 15:
+			if wireType != 0 {
+				return wireTypeError(wireType, "OnlyListedImports")
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.OnlyListedImports = bool(v != 0)
 		case 30:
 			if wireType != 2 {
 				return wireTypeError(wireType, "CodeDigest")

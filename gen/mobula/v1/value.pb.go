@@ -259,6 +259,14 @@ const (
 	ErrorReason_ERROR_REASON_ACTOR_STOPPED ErrorReason = 9
 	// The actor was stopped because its owner node was declared dead.
 	ErrorReason_ERROR_REASON_ACTOR_OWNER_DIED ErrorReason = 10
+	// The object was lost with its node, and cannot be reconstructed for a reason that has no code of its own.
+	ErrorReason_ERROR_REASON_OBJECT_NOT_RECONSTRUCTED ErrorReason = 11
+	// The object was lost with its owner node.
+	ErrorReason_ERROR_REASON_OBJECT_OWNER_DIED ErrorReason = 12
+	// The object could not be fetched from a node that may be alive.
+	ErrorReason_ERROR_REASON_OBJECT_UNREACHABLE ErrorReason = 13
+	// The node does not know the object, because its last hold was dropped or its job has finished.
+	ErrorReason_ERROR_REASON_OBJECT_FREED ErrorReason = 14
 )
 
 // Enum value maps for ErrorReason.
@@ -275,19 +283,27 @@ var (
 		8:  "ERROR_REASON_ACTOR_OUT_OF_SCOPE",
 		9:  "ERROR_REASON_ACTOR_STOPPED",
 		10: "ERROR_REASON_ACTOR_OWNER_DIED",
+		11: "ERROR_REASON_OBJECT_NOT_RECONSTRUCTED",
+		12: "ERROR_REASON_OBJECT_OWNER_DIED",
+		13: "ERROR_REASON_OBJECT_UNREACHABLE",
+		14: "ERROR_REASON_OBJECT_FREED",
 	}
 	ErrorReason_value = map[string]int32{
-		"ERROR_REASON_UNSPECIFIED":           0,
-		"ERROR_REASON_ARGUMENT_FAILED":       1,
-		"ERROR_REASON_RETRIES_EXHAUSTED":     2,
-		"ERROR_REASON_LINEAGE_EVICTED":       3,
-		"ERROR_REASON_ACTOR_CREATION_FAILED": 4,
-		"ERROR_REASON_ACTOR_PROCESS_DIED":    5,
-		"ERROR_REASON_ACTOR_KILLED":          6,
-		"ERROR_REASON_ACTOR_EXITED":          7,
-		"ERROR_REASON_ACTOR_OUT_OF_SCOPE":    8,
-		"ERROR_REASON_ACTOR_STOPPED":         9,
-		"ERROR_REASON_ACTOR_OWNER_DIED":      10,
+		"ERROR_REASON_UNSPECIFIED":              0,
+		"ERROR_REASON_ARGUMENT_FAILED":          1,
+		"ERROR_REASON_RETRIES_EXHAUSTED":        2,
+		"ERROR_REASON_LINEAGE_EVICTED":          3,
+		"ERROR_REASON_ACTOR_CREATION_FAILED":    4,
+		"ERROR_REASON_ACTOR_PROCESS_DIED":       5,
+		"ERROR_REASON_ACTOR_KILLED":             6,
+		"ERROR_REASON_ACTOR_EXITED":             7,
+		"ERROR_REASON_ACTOR_OUT_OF_SCOPE":       8,
+		"ERROR_REASON_ACTOR_STOPPED":            9,
+		"ERROR_REASON_ACTOR_OWNER_DIED":         10,
+		"ERROR_REASON_OBJECT_NOT_RECONSTRUCTED": 11,
+		"ERROR_REASON_OBJECT_OWNER_DIED":        12,
+		"ERROR_REASON_OBJECT_UNREACHABLE":       13,
+		"ERROR_REASON_OBJECT_FREED":             14,
 	}
 )
 
@@ -567,7 +583,8 @@ type ErrorLink struct {
 	TypeName string `protobuf:"bytes,2,opt,name=type_name,json=typeName,proto3" json:"type_name,omitempty"`
 	// The name under which the type or the sentinel is registered; empty if it is not.
 	Registered string `protobuf:"bytes,3,opt,name=registered,proto3" json:"registered,omitempty"`
-	// The fields of an error as an encoded value, when they can be sent; empty for a sentinel.
+	// The fields of an error as an encoded value, when they can be sent; empty for a sentinel. If they are too large,
+	// the value is shortened, and its `refs` name an object with the whole value. The error's own Value then has that ref.
 	Payload *Value `protobuf:"bytes,4,opt,name=payload,proto3" json:"payload,omitempty"`
 	// The number of its direct causes. They are the next links, and each is followed by its own causes. If the number is
 	// 0 in all links, the chain is a linear list.
@@ -979,7 +996,7 @@ const file_mobula_v1_value_proto_rawDesc = "" +
 	"\x18ERROR_KIND_OUT_OF_MEMORY\x10\x18\x12\x1a\n" +
 	"\x16ERROR_KIND_RUNTIME_ENV\x10\x19\x12&\n" +
 	"\"ERROR_KIND_PLACEMENT_GROUP_REMOVED\x10\x1a\x12\"\n" +
-	"\x1eERROR_KIND_TIME_LIMIT_EXCEEDED\x10\x1b*\x86\x03\n" +
+	"\x1eERROR_KIND_TIME_LIMIT_EXCEEDED\x10\x1b*\x99\x04\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cERROR_REASON_ARGUMENT_FAILED\x10\x01\x12\"\n" +
@@ -992,7 +1009,11 @@ const file_mobula_v1_value_proto_rawDesc = "" +
 	"\x1fERROR_REASON_ACTOR_OUT_OF_SCOPE\x10\b\x12\x1e\n" +
 	"\x1aERROR_REASON_ACTOR_STOPPED\x10\t\x12!\n" +
 	"\x1dERROR_REASON_ACTOR_OWNER_DIED\x10\n" +
-	"*y\n" +
+	"\x12)\n" +
+	"%ERROR_REASON_OBJECT_NOT_RECONSTRUCTED\x10\v\x12\"\n" +
+	"\x1eERROR_REASON_OBJECT_OWNER_DIED\x10\f\x12#\n" +
+	"\x1fERROR_REASON_OBJECT_UNREACHABLE\x10\r\x12\x1d\n" +
+	"\x19ERROR_REASON_OBJECT_FREED\x10\x0e*y\n" +
 	"\tExecution\x12\x19\n" +
 	"\x15EXECUTION_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16EXECUTION_NOT_EXECUTED\x10\x01\x12\x1f\n" +

@@ -58,6 +58,10 @@ class ErrorReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ERROR_REASON_ACTOR_OUT_OF_SCOPE: _ClassVar[ErrorReason]
     ERROR_REASON_ACTOR_STOPPED: _ClassVar[ErrorReason]
     ERROR_REASON_ACTOR_OWNER_DIED: _ClassVar[ErrorReason]
+    ERROR_REASON_OBJECT_NOT_RECONSTRUCTED: _ClassVar[ErrorReason]
+    ERROR_REASON_OBJECT_OWNER_DIED: _ClassVar[ErrorReason]
+    ERROR_REASON_OBJECT_UNREACHABLE: _ClassVar[ErrorReason]
+    ERROR_REASON_OBJECT_FREED: _ClassVar[ErrorReason]
 
 class Execution(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -108,6 +112,10 @@ ERROR_REASON_ACTOR_EXITED: ErrorReason
 ERROR_REASON_ACTOR_OUT_OF_SCOPE: ErrorReason
 ERROR_REASON_ACTOR_STOPPED: ErrorReason
 ERROR_REASON_ACTOR_OWNER_DIED: ErrorReason
+ERROR_REASON_OBJECT_NOT_RECONSTRUCTED: ErrorReason
+ERROR_REASON_OBJECT_OWNER_DIED: ErrorReason
+ERROR_REASON_OBJECT_UNREACHABLE: ErrorReason
+ERROR_REASON_OBJECT_FREED: ErrorReason
 EXECUTION_UNSPECIFIED: Execution
 EXECUTION_NOT_EXECUTED: Execution
 EXECUTION_MAY_HAVE_EXECUTED: Execution

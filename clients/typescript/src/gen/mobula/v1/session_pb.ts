@@ -3406,7 +3406,7 @@ export type Done = Message<"mobula.v1.Done"> & {
   runNs: bigint;
 
   /**
-   * Whether the actor asked to exit in this call.
+   * Whether the actor asked to exit in this call. With the handle 0, the worker's only actor exits outside of any call.
    *
    * @generated from field: bool exit_actor = 5;
    */

@@ -250,7 +250,8 @@ export declare type ErrorLink = Message<"mobula.v1.ErrorLink"> & {
   registered: string;
 
   /**
-   * The fields of an error as an encoded value, when they can be sent; empty for a sentinel.
+   * The fields of an error as an encoded value, when they can be sent; empty for a sentinel. If they are too large,
+   * the value is shortened, and its `refs` name an object with the whole value. The error's own Value then has that ref.
    *
    * @generated from field: mobula.v1.Value payload = 4;
    */
@@ -322,7 +323,8 @@ export declare type ErrorLinkJson = {
   registered?: string;
 
   /**
-   * The fields of an error as an encoded value, when they can be sent; empty for a sentinel.
+   * The fields of an error as an encoded value, when they can be sent; empty for a sentinel. If they are too large,
+   * the value is shortened, and its `refs` name an object with the whole value. The error's own Value then has that ref.
    *
    * @generated from field: mobula.v1.Value payload = 4;
    */
@@ -1004,6 +1006,34 @@ export enum ErrorReason {
    * @generated from enum value: ERROR_REASON_ACTOR_OWNER_DIED = 10;
    */
   ACTOR_OWNER_DIED = 10,
+
+  /**
+   * The object was lost with its node, and cannot be reconstructed for a reason that has no code of its own.
+   *
+   * @generated from enum value: ERROR_REASON_OBJECT_NOT_RECONSTRUCTED = 11;
+   */
+  OBJECT_NOT_RECONSTRUCTED = 11,
+
+  /**
+   * The object was lost with its owner node.
+   *
+   * @generated from enum value: ERROR_REASON_OBJECT_OWNER_DIED = 12;
+   */
+  OBJECT_OWNER_DIED = 12,
+
+  /**
+   * The object could not be fetched from a node that may be alive.
+   *
+   * @generated from enum value: ERROR_REASON_OBJECT_UNREACHABLE = 13;
+   */
+  OBJECT_UNREACHABLE = 13,
+
+  /**
+   * The node does not know the object, because its last hold was dropped or its job has finished.
+   *
+   * @generated from enum value: ERROR_REASON_OBJECT_FREED = 14;
+   */
+  OBJECT_FREED = 14,
 }
 
 /**
@@ -1011,7 +1041,7 @@ export enum ErrorReason {
  *
  * @generated from enum mobula.v1.ErrorReason
  */
-export declare type ErrorReasonJson = "ERROR_REASON_UNSPECIFIED" | "ERROR_REASON_ARGUMENT_FAILED" | "ERROR_REASON_RETRIES_EXHAUSTED" | "ERROR_REASON_LINEAGE_EVICTED" | "ERROR_REASON_ACTOR_CREATION_FAILED" | "ERROR_REASON_ACTOR_PROCESS_DIED" | "ERROR_REASON_ACTOR_KILLED" | "ERROR_REASON_ACTOR_EXITED" | "ERROR_REASON_ACTOR_OUT_OF_SCOPE" | "ERROR_REASON_ACTOR_STOPPED" | "ERROR_REASON_ACTOR_OWNER_DIED";
+export declare type ErrorReasonJson = "ERROR_REASON_UNSPECIFIED" | "ERROR_REASON_ARGUMENT_FAILED" | "ERROR_REASON_RETRIES_EXHAUSTED" | "ERROR_REASON_LINEAGE_EVICTED" | "ERROR_REASON_ACTOR_CREATION_FAILED" | "ERROR_REASON_ACTOR_PROCESS_DIED" | "ERROR_REASON_ACTOR_KILLED" | "ERROR_REASON_ACTOR_EXITED" | "ERROR_REASON_ACTOR_OUT_OF_SCOPE" | "ERROR_REASON_ACTOR_STOPPED" | "ERROR_REASON_ACTOR_OWNER_DIED" | "ERROR_REASON_OBJECT_NOT_RECONSTRUCTED" | "ERROR_REASON_OBJECT_OWNER_DIED" | "ERROR_REASON_OBJECT_UNREACHABLE" | "ERROR_REASON_OBJECT_FREED";
 
 /**
  * Describes the enum mobula.v1.ErrorReason.
