@@ -12,7 +12,7 @@ import mobula._session.store  # noqa: F401  # The signal handler needs it, and m
 from mobula._session import takeover
 from mobula._session.address import cluster_address
 from mobula._session.process import process, raise_file_limit
-from mobula._worker import children, import_path, stacks, stdio
+from mobula._worker import children, generators, import_path, stacks, stdio
 from mobula._worker.worker import Worker, leave
 
 if TYPE_CHECKING:
@@ -23,16 +23,6 @@ if TYPE_CHECKING:
     from mobula._session.session import Session
 
     Handler = signal.Handlers | Callable[[int, FrameType | None], Any]
-
-
-def reseed() -> None:
-    """Reseeds the random number generators, because a forked process starts with its parent's state."""
-    if (random := sys.modules.get("random")) is not None:
-        random.seed()
-    if (numpy_random := sys.modules.get("numpy.random")) is not None:
-        numpy_random.seed()
-    if (generator := getattr(sys.modules.get("torch"), "default_generator", None)) is not None:
-        generator.seed()  # the generators of GPUs are created on first use
 
 
 def set_up_imports() -> None:
@@ -60,7 +50,7 @@ def _handle_signals(worker: Worker) -> None:
         if os.getpid() != worker.pid:  # an extension forked without running the fork hooks
             signal.signal(number, signal.SIG_DFL)
             os.kill(os.getpid(), number)
-        worker.stop()
+        worker.terminate()
 
     def fork() -> None:
         # Python discards signals that reach a child before it starts to run, so they are blocked until the child has its own handlers.
@@ -124,7 +114,7 @@ def main(role: takeover.Role) -> NoReturn:
 
     try:
         set_up_imports()
-        reseed()
+        generators.reseed()
         raise_file_limit()
         threading.current_thread().name = "MainThread"
         if "MOBULA_RUNTIME_ENV" in os.environ:

@@ -35,7 +35,7 @@ _PR_SET_PDEATHSIG = 1
 _QUIET_MS = 250
 """How long nobody must have asked for anything before the zygote imports more: the first result comes first."""
 _LATER = (
-    "mobula._worker.lanes",
+    "mobula._worker.loops",
     "hashlib",
     "asyncio",
     "uvloop",

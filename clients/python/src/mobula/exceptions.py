@@ -8,7 +8,7 @@ RayError (MobulaError)
 ├── RayActorError
 │   ├── ActorDiedError                permanently dead
 │   └── ActorUnavailableError         restarting, or not reachable now
-├── WorkerCrashedError, LocalRayletDiedError, NodeDiedError, OutOfMemoryError, WorkerStartError
+├── WorkerCrashedError, LocalRayletDiedError, NodeDiedError, OutOfMemoryError
 ├── TaskUnschedulableError, ActorUnschedulableError, TaskPlacementGroupRemoved, ActorPlacementGroupRemoved
 ├── PendingCallsLimitExceeded, QueueFullError
 ├── ObjectLostError
@@ -28,7 +28,7 @@ RayError (MobulaError)
     ├── RayChannelError
     │   └── RayChannelTimeoutError    also a TimeoutError
     ├── RayCgraphCapacityExceeded, RayDirectTransportError, StreamingGeneratorReplayInconsistentError
-    └── UnavailableError, SessionClosedError
+    └── UnavailableError, SessionClosedError, WorkerStartError
 ```
 
 An error from the runtime has the attributes `hint` (what to do), `execution` (whether the work may have run), `call_site`, and `error`, which is the
@@ -132,12 +132,6 @@ class LocalRayletDiedError(_FixedMessageError):
     _words = "The node manager of the task's machine died."
 
 
-class WorkerStartError(_FixedMessageError):
-    """A worker process could not be started, or did not connect to its node."""
-
-    _words = "The worker could not be started."
-
-
 class NodeDiedError(RayError):
     """The node that was running the work died."""
 
@@ -217,7 +211,7 @@ class ObjectLostError(RayError):
 
 
 class ObjectFreedError(ObjectLostError):
-    """The object was freed by request."""
+    """The object was freed, because its last ref was dropped or its job has finished."""
 
     _words = "It was freed by request while a ref to it was still in use."
 
@@ -396,6 +390,16 @@ class RaySystemError(RayError):
     def _default(self) -> str:
         text = f"System error: {self.client_exc}"
         return f"{text}\ntraceback: {self.traceback_str}" if self.traceback_str else text
+
+
+class WorkerStartError(_FixedMessageError, RaySystemError):
+    """A worker process could not be started, or did not connect to its node."""
+
+    _words = "The worker could not be started."
+
+    def __init__(self, *args: object) -> None:
+        RayError.__init__(self, *args)
+        self.client_exc, self.traceback_str = self._default(), None
 
 
 class RayChannelError(RaySystemError):

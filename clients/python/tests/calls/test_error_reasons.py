@@ -140,3 +140,18 @@ def test_only_an_unknown_request_is_ignored_when_an_orphan_must_give_way(monkeyp
         Victim.options(name="successor").remote()
     refusal.kind = pb.ERROR_KIND_INVALID_ARGUMENT  # as from a node of an earlier version
     mobula.get(Victim.options(name="successor").remote().ping.remote())
+
+
+@pytest.mark.parametrize(
+    ("kind", "reason", "classes"),
+    [
+        (pb.ERROR_KIND_OBJECT_LOST, pb.ERROR_REASON_OBJECT_NOT_RECONSTRUCTED, ("ObjectLostError", "ObjectReconstructionFailedError")),
+        (pb.ERROR_KIND_OBJECT_LOST, pb.ERROR_REASON_OBJECT_OWNER_DIED, ("ObjectLostError", "OwnerDiedError")),
+        (pb.ERROR_KIND_OBJECT_LOST, pb.ERROR_REASON_OBJECT_UNREACHABLE, ("ObjectLostError", "ObjectFetchTimedOutError")),
+        (pb.ERROR_KIND_OBJECT_LOST, pb.ERROR_REASON_OBJECT_FREED, ("ObjectLostError", "ObjectFreedError")),
+        (pb.ERROR_KIND_WORKER_START, pb.ERROR_REASON_UNSPECIFIED, ("WorkerStartError", "RaySystemError")),
+    ],
+)
+def test_an_error_also_has_the_class_that_ray_raises(kind: Any, reason: Any, classes: tuple[str, ...]) -> None:
+    e = errors.from_error_value(pb.ErrorValue(kind=kind, reason=reason, object_id=bytes.fromhex(OBJECT), message="words"))
+    assert all(isinstance(e, getattr(exceptions, name)) for name in classes) and str(e) == "words"

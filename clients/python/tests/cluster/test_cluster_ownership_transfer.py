@@ -1,10 +1,12 @@
 """Ownership transfer and lineage reconstruction after a node is lost: for nested tasks and actors, finished streams and results of dead actors."""
 
+import gc
 import os
 import random
 import signal
 
 import pytest
+from support.eventually import eventually
 
 import mobula
 from mobula import exceptions
@@ -185,3 +187,28 @@ def test_losses_at_any_moment(lose):
         lose()
         assert get(calls) == [14] * len(given)
         assert [get(refs[0])[0] for refs, _ in get(parents)] == [3, 3, 3]
+
+
+def test_a_lost_object_raises_the_class_that_ray_raises(lose):
+    once = made([far.options(max_retries=0).remote(bytes, LARGE), Keeper.options(**FAR).remote(b"a").times.remote(LARGE)])
+    (put,) = get(far.remote(lambda: [mobula.put(bytes(LARGE))]))
+    lose()
+    for ref in once:
+        with pytest.raises(exceptions.ObjectReconstructionFailedError):
+            get(ref)
+    with pytest.raises(exceptions.OwnerDiedError):
+        get(put)
+
+
+def test_a_large_exception_arrives_from_another_node_and_is_freed(lose):
+    def fail(*_):
+        raise KeyError(bytes(10 * LARGE))
+
+    refs = [far.remote(fail), Keeper.options(**FAR).remote(1).__ray_call__.remote(fail)]
+    refs.append(far.remote(len, refs[0]))
+    while refs:
+        with pytest.raises(KeyError) as raised:
+            get(refs.pop())
+        assert len(raised.value.args[0]) == 10 * LARGE
+    del raised
+    eventually(lambda: gc.collect() is None or all(o.object_size < LARGE for o in state.list_objects()))

@@ -387,3 +387,61 @@ def test_allow_out_of_order_execution(signal):
     assert ray.get(actor.f.remote("fast"), timeout=60) == "fast"
     ray.get(gate.send.remote())
     assert ray.get(late, timeout=60) is None
+
+
+@pytest.mark.parametrize("blocked", ["default", "named"])
+def test_a_group_answers_while_another_blocks_its_loop(blocked, tmp_path):
+    @ray.remote(num_cpus=0, concurrency_groups={"named": 1})
+    class Actor:
+        def __init__(self):
+            self.blocking, self.opened = threading.Event(), threading.Event()
+
+        async def block(self):
+            self.blocking.set()
+            return self.opened.wait(60)
+
+        async def open(self):
+            assert await asyncio.to_thread(self.blocking.wait, 60)
+            self.opened.set()
+
+    actor = Actor.remote()
+    named, default = {"concurrency_group": "named"}, {}
+    opening = actor.open.options(**(default if blocked == "named" else named)).remote()
+    assert ray.get([actor.block.options(**(named if blocked == "named" else default)).remote(), opening], timeout=90) == [True, None]
+
+
+def test_a_group_answers_while_another_has_many_queued_calls():
+    @ray.remote(num_cpus=0, concurrency_groups={"named": 1})
+    class Actor:
+        def __init__(self):
+            self.opened = threading.Event()
+
+        def wait(self):
+            return self.opened.wait(120)
+
+        @ray.method(concurrency_group="named")
+        def open(self):
+            self.opened.set()
+
+    actor = Actor.remote()
+    waiting = [actor.wait.remote() for _ in range(1100)]
+    ray.get(actor.open.remote(), timeout=60)
+    assert all(ray.get(waiting, timeout=60))
+
+
+def test_a_queued_call_does_not_inherit_the_context_variables_of_an_earlier_call():
+    import contextvars
+
+    @ray.remote(num_cpus=0, max_concurrency=1)
+    class Actor:
+        def __init__(self):
+            self.name = contextvars.ContextVar("name", default="none")
+
+        async def use(self, name):
+            before = self.name.get()
+            self.name.set(name)
+            await asyncio.sleep(0.01)
+            return before
+
+    actor = Actor.remote()
+    assert ray.get([actor.use.remote(str(i)) for i in range(3)]) == ["none"] * 3

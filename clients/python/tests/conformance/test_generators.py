@@ -369,3 +369,27 @@ def test_an_async_generator_can_be_cancelled():
     ray.cancel(stream)
     with pytest.raises(ray.exceptions.TaskCancelledError):
         ray.get(next(stream), timeout=60)
+
+
+def test_wait_reports_a_stream_that_was_read_to_its_end():
+    @ray.remote
+    def one():
+        yield 1
+
+    stream = one.remote()
+    assert [ray.get(ref) for ref in stream] == [1]
+    assert ray.wait([stream], timeout=60) == ([stream], [])
+
+
+@pytest.mark.parametrize("returns", ["streaming", "dynamic"])
+def test_a_retried_generator_shows_no_error_of_an_earlier_attempt(returns, tmp_path):
+    @ray.remote(num_returns=returns, max_retries=1, retry_exceptions=[KeyError])
+    def numbers():
+        yield 0
+        if not (tmp_path / "failed").exists():
+            (tmp_path / "failed").touch()
+            raise KeyError("the first attempt")
+        yield 1
+
+    refs = numbers.remote()
+    assert [ray.get(ref) for ref in (ray.get(refs) if returns == "dynamic" else refs)] == [0, 1]

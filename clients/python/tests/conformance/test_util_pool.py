@@ -156,6 +156,11 @@ def test_processes_that_are_closed_finish_their_work_and_take_no_more(cluster, t
     assert result.get(timeout=60) == [path] * 3
 
 
+def test_the_constructor_waits_for_the_initializers(cluster, tmp_path):
+    with Pool(2, initializer=lambda: (tmp_path / str(os.getpid())).touch()):
+        assert len(list(tmp_path.iterdir())) == 2
+
+
 def test_processes_initializer(cluster):
     def set_up(value):
         os.environ["POOL_VALUE"] = value

@@ -150,7 +150,7 @@ def test_o16_a_freed_object_is_lost(one: Site) -> None:
     eventually(lambda: known.hex() not in [o.object_id for o in state.list_objects()])
     ref = mobula.ObjectRef(known)
     for use in (ref, call.remote(len, ref)):
-        with pytest.raises(exceptions.ObjectLostError):
+        with pytest.raises(exceptions.ObjectFreedError):
             get(use)
 
 

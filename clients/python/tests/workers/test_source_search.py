@@ -23,7 +23,7 @@ def test_each_file_is_parsed_once_and_each_import_is_followed_once(tmp_path, mon
         examined[path] += 1
         return path.startswith(str(tmp_path))
 
-    monkeypatch.setattr(sources, "ast", types.SimpleNamespace(**{**vars(ast), "parse": parse}))
+    monkeypatch.setattr(sources, "_syntax", types.SimpleNamespace(parse=parse))
     monkeypatch.setattr(sources, "is_own", is_own)
     monkeypatch.setitem(sys.modules, names[0], types.SimpleNamespace(__file__=str(files[0])))
     monkeypatch.syspath_prepend(tmp_path)

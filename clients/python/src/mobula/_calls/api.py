@@ -181,7 +181,8 @@ def wait(
 def wait(ray_waitables: list[Any], *, num_returns: int = 1, timeout: float | None = None, fetch_local: bool = True) -> tuple[list[Any], list[Any]]:
     """Waits until ``num_returns`` of the refs are ready, or for ``timeout`` seconds.
 
-    A stream is ready when its next item is ready. Returns two lists in the given order: at most ``num_returns`` ready refs, and all other refs.
+    A stream is ready when its next item is ready, and once it has ended.
+    Returns two lists in the given order: at most ``num_returns`` ready refs, and all other refs.
     Raises TypeError if the argument is not a list of refs, and ValueError for duplicates or an invalid ``num_returns``.
     """
     if isinstance(ray_waitables, (ObjectRef, ObjectRefGenerator)):
@@ -268,11 +269,10 @@ def _wait_streams(s: Session, waitables: Sequence[Any], count: int, timeout: flo
     s.ask([x for x in awaited if isinstance(x, bytes)], False)
     in_time = True
     while True:
-        ready = [x._ready() if isinstance(x, ObjectRefGenerator) else s.waits.has_come(x._id) for x in waitables]
+        ready = [x._ended or x._ready() if isinstance(x, ObjectRefGenerator) else s.waits.has_come(x._id) for x in waitables]
         if sum(ready) >= count or not in_time:
             return ready
-        # A stream whose end was already returned never becomes ready again.
-        missing = [a for a, x, is_ready in zip(awaited, waitables, ready, strict=True) if not is_ready and not getattr(x, "_ended", False)]
+        missing = [a for a, is_ready in zip(awaited, ready, strict=True) if not is_ready]
         in_time = s.waits.any_of(missing, deadline)
 
 

@@ -10,11 +10,11 @@ import ast
 import hashlib
 import os
 import sys
-import warnings
 from collections.abc import Iterable, Iterator
 from types import CodeType, FunctionType
 from weakref import WeakKeyDictionary
 
+from mobula import _syntax
 from mobula._session.process import IMPORTED_AT
 
 _known: WeakKeyDictionary[type, str] = WeakKeyDictionary()
@@ -81,9 +81,9 @@ def _source(cls: type) -> str:
 def _parse(path: str) -> ast.Module:
     try:
         if os.stat(path).st_ctime <= IMPORTED_AT:  # A newer file may not be the one that this process has loaded.
-            with open(path, "rb") as file, warnings.catch_warnings(action="ignore", category=SyntaxWarning):
-                return ast.parse(file.read())
-    except (OSError, SyntaxError, ValueError, RecursionError):
+            with open(path, "rb") as file:
+                return _syntax.parse(file.read())
+    except (OSError, SyntaxError, ValueError, RecursionError, SystemError):
         pass
     return ast.Module([], [])
 

@@ -7,7 +7,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Generator, Sequence
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar, cast
 
 from mobula import _values
 from mobula._calls.ids import JobID, TaskID, check_id
@@ -171,6 +171,10 @@ def take(ref: ObjectRef[T]) -> T:
 
 def value_of(stored: Stored, s: Session) -> Any:
     """Unpacks a value that has arrived in a session. If it is an error, raises it."""
+    if stored.refs and stored.format == _values.ERROR:
+        from mobula._values.errors import unpack_error
+
+        raise unpack_error(stored.meta, lambda oid: _stored_pickle(s, oid) if oid in stored.refs else None)
     if stored.refs and s.reconnects:
         value = unpack_in(s, _values.unpack, stored.format, stored.meta, stored.buffers, stored.refs)
     else:
@@ -178,6 +182,14 @@ def value_of(stored: Stored, s: Session) -> Any:
     if stored.format == _values.ERROR:
         raise value  # type: ignore[misc]
     return value
+
+
+def _stored_pickle(s: Session, object_id: bytes) -> bytes | None:
+    """Returns the pickle of a large exception, which its error holds. Returns None if the object is lost."""
+    s.hold(object_id)
+    ref: ObjectRef[bytes] = ObjectRef(object_id, s)
+    (stored,) = s.get((ref._id,), release_cpu=False)
+    return None if stored.format == _values.ERROR else cast("bytes", _values.unpack(stored.format, stored.meta, stored.buffers, stored.refs))
 
 
 _unpacking: ContextVar[Session | None] = ContextVar("mobula_unpacking", default=None)

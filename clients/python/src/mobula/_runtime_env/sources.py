@@ -8,9 +8,10 @@ import hashlib
 import os
 import sys
 import sysconfig
-import warnings
 from collections.abc import Iterator
 from pathlib import Path
+
+from mobula import _syntax
 
 _INSTALLED = (sysconfig.get_path("stdlib") + os.sep, os.path.dirname(os.path.dirname(__file__)) + os.sep)
 
@@ -50,8 +51,7 @@ def digest_sources(package: str) -> dict[str, str]:
 def _imports(source: bytes) -> frozenset[tuple[int, str]]:
     """Returns the level and the dotted name of each import in a file. A large program takes seconds to parse, so the results are cached."""
     try:
-        with warnings.catch_warnings(action="ignore"):
-            tree = ast.parse(source)
+        tree = _syntax.parse(source)
     except (SyntaxError, ValueError, RecursionError):  # The process that imports the file reports this.
         return frozenset()
     found: set[tuple[int, str]] = set()

@@ -196,6 +196,11 @@ class Work:
             parts += (tags.DONE_EXIT_WORKER, tags.TRUE)
         self._end(handle, frame(frames.DONE, b"".join(parts)))
 
+    def exit_actor(self) -> None:
+        """Tells the node that the actor of this process exits, outside of any call."""
+        self._connection.post(frames.DONE, tags.DONE_EXIT_ACTOR + tags.TRUE)
+        self._connection.flush()
+
     def done_scalar(self, handle: int, meta: bytes, run_ns: int) -> None:
         """Is `done` for a single result that `encode_scalar` has encoded."""
         self._end(handle, done_frame(handle, FORMAT_MSGPACK, meta, run_ns or 1))

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequenc
 from functools import cache, partial
 from itertools import islice
 from types import AsyncGeneratorType, GeneratorType, ModuleType, NoneType
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from mobula import _values
 from mobula._calls.call import DYNAMIC
@@ -18,6 +18,7 @@ from mobula._values import Packed
 from mobula._wire.frames import NO_ARGUMENTS
 from mobula._wire.hot import decode_arguments, encode_scalar
 from mobula._worker import threads
+from mobula.exceptions import RayError
 
 if TYPE_CHECKING:
     import asyncio
@@ -67,8 +68,8 @@ class Entry:
     """A loaded template: its code and the form of its results."""
 
     __slots__ = (
-        "backpressure", "capture", "dynamic", "function", "group", "kind", "limited", "max_calls", "name", "plain", "portable", "retries",
-        "returns", "runs", "short", "streaming", "threads", "with_gpus",
+        "backpressure", "capture", "dynamic", "function", "group", "kind", "limited", "max_calls", "name", "plain", "portable", "retried_names",
+        "retries", "returns", "runs", "short", "streaming", "threads", "with_gpus",
     )  # fmt: skip
 
     def __init__(self, template: task_pb2.Template, function: Callable[..., Any] | None) -> None:
@@ -88,6 +89,7 @@ class Entry:
         self.limited = template.options.time_limit_ns > 0
         self.runs = 0
         self.retries: bool = template.options.retry_exceptions
+        self.retried_names = frozenset(template.options.retry_exception_names)  # empty if all exceptions are retried
         self.plain = self.returns == 1 and not (self.streaming or self.dynamic or self.portable)  # one result that needs no special handling
         self.with_gpus = template.options.HasField("num_gpus")
         self.threads = threads.of(template)
@@ -226,18 +228,26 @@ def _first_items(entry: Entry, value: Iterator[Any], execute: session_pb2.Execut
             items.append(packed._replace(buffers=[bytes(b) for b in packed.buffers]))  # the generator may change the item before it is sent
         _check_count(entry, len(items))
     except Exception as e:  # from user code, or because there are too few items
-        if not items or entry.retries:
+        if not items or _is_retried(entry, e):
             raise
         error = _pack_item_error(e, entry, execute, process.worker.actor_repr if process.worker is not None else "")
-        items += [Packed(_values.ERROR, error, [], [], len(error))] * (entry.returns - len(items))
+        items += [error] * (entry.returns - len(items))
     return items
 
 
-def _pack_item_error(e: Exception, entry: Entry, execute: session_pb2.Execute, actor_repr: str) -> bytes:
-    """Encodes a generator's exception that becomes a result. The task does not fail, so the debugging hooks are called here."""
-    error = pack_error(e, entry, execute, None, actor_repr)
+def _is_retried(entry: Entry, e: Exception) -> bool:
+    """Reports whether ``retry_exceptions`` covers a generator's exception. The task must then fail, because an error among its results is final."""
+    from mobula._values import errors
+
+    return not entry.retried_names.isdisjoint(errors.exception_names(e)) if entry.retried_names else entry.retries
+
+
+def _pack_item_error(e: Exception, entry: Entry, execute: session_pb2.Execute, actor_repr: str) -> Packed:
+    """Packs a generator's exception that becomes a result. The task does not fail, so the debugging hooks are called here."""
+    parts = Parts()
+    error = pack_error(e, entry, execute, None, actor_repr, parts)
     task, debug = current.get(), getattr(process.worker, "debug", None)
-    return error if task is None or debug is None else cast("bytes", debug.failed(task, entry, e, error))
+    return parts.value(error if task is None or debug is None else debug.failed(task, entry, e, error))
 
 
 def _note_cancelled(s: Session, execute: session_pb2.Execute) -> bool:
@@ -354,8 +364,10 @@ def _put_items(s: Session, entry: Entry, value: Any, execute: session_pb2.Execut
             if _note_cancelled(s, execute):
                 raise KeyboardInterrupt
     except Exception as e:  # from user code
+        if _is_retried(entry, e):
+            raise
         error = _pack_item_error(e, entry, execute, "")
-        refs.append(ObjectRef(s.put(Packed(_values.ERROR, error, [], [], len(error))), s))
+        refs.append(ObjectRef(s.put(error), s))
     return refs
 
 
@@ -365,8 +377,29 @@ _REMOTE_MODULES = (
 )
 
 
-def pack_error(e: BaseException, entry: Entry, execute: session_pb2.Execute, task: Task | None, actor_repr: str) -> bytes:
-    """Returns the encoded error value for a task's exception."""
+class Parts:
+    """The objects in which the large exceptions of one error are stored."""
+
+    def __init__(self) -> None:
+        self._refs: list[ObjectRef[bytes]] = []
+
+    def put(self, pickled: bytes) -> bytes | None:
+        """Stores the pickle of an exception, and returns the object's id. Returns None if it cannot be stored."""
+        if (s := process.session) is None:
+            return None
+        try:
+            self._refs.append(ObjectRef(s.put(_values.pack(pickled)), s))
+        except RayError:  # the store is full, or the session has ended
+            return None
+        return self._refs[-1]._id
+
+    def value(self, error: bytes) -> Packed:
+        """Returns an encoded error as a value that holds these objects."""
+        return Packed(_values.ERROR, error, [], [ref._id for ref in self._refs], len(error), self)
+
+
+def pack_error(e: BaseException, entry: Entry, execute: session_pb2.Execute, task: Task | None, actor_repr: str, parts: Parts | None = None) -> bytes:
+    """Returns the encoded error value for a task's exception. The caller must keep ``parts`` until it has sent the error."""
     from mobula._values import errors
 
     if isinstance(e, ArgumentError):
@@ -396,4 +429,5 @@ def pack_error(e: BaseException, entry: Entry, execute: session_pb2.Execute, tas
         actor_repr=actor_repr,
         cancelled=task is not None and task.cancelled,
         ran=task is None or task.began,
+        store=None if parts is None else parts.put,
     )

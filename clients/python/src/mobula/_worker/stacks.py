@@ -108,11 +108,11 @@ def snapshot(worker: Worker) -> dict[str, Any]:
     names = {thread.ident: thread.name for thread in threading._active.copy().values()}  # type: ignore[attr-defined]  # enumerate takes a lock
     main = threading.main_thread().ident or 0
     suspended: list[tuple[session_pb2.Execute, Any]] = []
-    for handle, coroutine in (worker.lanes.coroutines() if worker.lanes else {}).items():
+    for handle, (ident, coroutine) in (worker.lanes.coroutines() if worker.lanes else {}).items():
         if (task := worker.tasks.get(handle)) is None:
             continue
         if coroutine.cr_running:
-            calls[main] = task.execute
+            calls[ident] = task.execute
         else:
             suspended.append((task.execute, coroutine))
     threads: list[dict[str, Any]] = []

@@ -1,8 +1,8 @@
 """A worker process. It receives tasks from its node, runs them sequentially or concurrently, and returns their outcomes.
 
 The main thread reads the session. Tasks and the methods of a plain actor run on the main thread, so that they can be interrupted. The methods of an
-actor with ``max_concurrency`` or concurrency groups run on threads. The methods of an async actor run in an event loop on the main thread
-(`mobula._worker.lanes`).
+actor with ``max_concurrency`` or concurrency groups run on threads. The methods of an async actor run in event loops
+(`mobula._worker.lanes` and `loops`).
 
 # Cancellation
 
@@ -13,7 +13,7 @@ calls `Worker._control`.
 * A running method sees a flag. For an async method, its asyncio task is cancelled. A generator is closed at its next item.
 * A queued call fails without running. The thread that removes a call from its queue sends the outcome, so no call has two outcomes.
 
-If calls run concurrently, the main thread is free to handle messages in order of arrival. A cancellation then finds its call queued, running or
+If calls run concurrently, one thread is free to handle messages in order of arrival. A cancellation then finds its call queued, running or
 finished.
 """
 
@@ -33,6 +33,7 @@ from mobula._session.polling import new_poller
 from mobula._session.process import Task, current, process, short_name
 from mobula._worker import assigned, checkpoint, run, stdio, threads
 from mobula._worker.definitions import LoadedDefinitions
+from mobula._worker.ending import Ending
 from mobula._worker.run import ActorExit, Entry, Results
 
 if TYPE_CHECKING:
@@ -74,7 +75,7 @@ class Worker:
         self.threads = threads.Threads()
         self._ending = False
         self._spent = False  # the node was told that this process has reached max_calls
-        self.pending_exits: list[Callable[[], None]] = []  # each reports a call that exited the actor, once no other call is running
+        self.ending = Ending(session, self.tasks)
         session.work.control = self._control
 
     def interrupt(self, number: int, frame: object) -> None:
@@ -101,10 +102,11 @@ class Worker:
                 if self.lanes is not None:
                     self.lanes.submit(message)
                 elif message.template not in self.entries and self._is_async_creation(message):
-                    from mobula._worker.lanes import serve_loop
+                    from mobula._worker.loops import serve_loop
 
-                    return serve_loop(self, message)
-                else:
+                    serve_loop(self, message)
+                    return 0
+                elif not self.ending.closed:  # otherwise the node fails the call
                     self.execute(message)
             elif type(message) is end:
                 return 0
@@ -129,6 +131,8 @@ class Worker:
             task = self.tasks.get(message.handle) if isinstance(message, session_pb2.CancelTask) else None
             if task is not None:
                 task.cancelled = True  # a method that blocks the event loop can still see the flag
+            if isinstance(message, session_pb2.Exit):
+                self.ending.dismiss()
             return False  # `control` handles it in order of arrival
         if isinstance(message, session_pb2.CancelTask):
             self.cancel(message.handle)
@@ -209,10 +213,15 @@ class Worker:
             self.entries[number] = entry
         return entry
 
-    def enter(self, execute: session_pb2.Execute) -> Task:
-        """Registers a task that is about to run, so that a cancellation can find it."""
+    def enter(self, execute: session_pb2.Execute) -> Task | None:
+        """Registers a call that is about to run, so that a cancellation can find it. Returns None if the actor is exiting."""
+        if self.ending.closed:
+            return None
         task = Task(execute, self.work.templates[execute.template])
         self.tasks[task.handle] = task
+        if self.ending.closed:  # another thread has set it meanwhile, and may not have seen this call
+            del self.tasks[task.handle]
+            return None
         return task
 
     def execute(self, execute: session_pb2.Execute, task: Task | None = None) -> None:
@@ -241,8 +250,6 @@ class Worker:
             stdio.flush()
             del self.tasks[task.handle], work.running[thread]
             current.reset(token)
-            if self.pending_exits:
-                self.report_pending_exits()
 
     def _perform(self, execute: session_pb2.Execute, task: Task, entry: Entry) -> Results:
         """Calls the function of a task and packs its results. It keeps no reference to the arguments afterwards."""
@@ -281,7 +288,7 @@ class Worker:
 
         def construct(*args: Any, **kwargs: Any) -> None:
             if is_coroutine(cls.__init__):
-                from mobula._worker.lanes import construct_async
+                from mobula._worker.loops import construct_async
 
                 self.actor = construct_async(cls, args, kwargs)
             else:
@@ -331,6 +338,9 @@ class Worker:
         """Sends the results of a task."""
         if os.getpid() != self.pid:
             _leave_fork(None)
+        if task.exits and task.handle in self.ending.callers:  # the method has caught the exception
+            self.fail(execute, task, entry, ActorExit(0), started)
+            return
         if self.debug is not None:
             self.debug.finished(task)
         if self.checkpointer is not None and task.template.kind == METHOD:
@@ -345,7 +355,8 @@ class Worker:
                 return
             packed = [_values.Packed(_values.MSGPACK, packed, [], [], len(packed))]
         spent = 0 < entry.max_calls <= entry.runs
-        self.work.done(execute, packed, run_ns, exit_actor=task.exits, exit_worker=spent, waited_ns=task.span.waited_ns if task.span else 0)
+        exits = task.exits and self.ending.exit_with_outcome()
+        self.work.done(execute, packed, run_ns, exit_actor=exits, exit_worker=spent, waited_ns=task.span.waited_ns if task.span else 0)
         self._spent |= spent
 
     def fail(self, execute: session_pb2.Execute, task: Task, entry: Entry | None, e: BaseException, started: int) -> None:
@@ -369,7 +380,8 @@ class Worker:
             self.checkpointer.save()
         from mobula._values import errors
 
-        error = run.pack_error(e, entry, execute, task, self.actor_repr)
+        parts = run.Parts()
+        error = run.pack_error(e, entry, execute, task, self.actor_repr, parts)
         if self.debug is not None:
             error = self.debug.failed(task, entry, e, error)
         entry.runs += 1
@@ -389,7 +401,7 @@ class Worker:
             _drop_frames(e)
 
     def _exited(self, execute: session_pb2.Execute, entry: Entry, e: BaseException, run_ns: int) -> None:
-        """Exits the actor. This call and all calls that have not started fail. Concurrent calls finish first, and their results are delivered."""
+        """Exits the actor. This call fails at once. Concurrent calls finish and deliver their results, and all other calls fail after that."""
         from mobula._gen import value_pb2
 
         how = "exit_actor() is called." if not isinstance(e, SystemExit) or isinstance(e, ActorExit) else f"sys.exit({e.code!r}) is called."
@@ -403,26 +415,8 @@ class Worker:
             task_id=execute.task_id,
             pid=self.pid,
         )
-        error = death.SerializeToString()
-
-        def end() -> None:
-            self.work.done(execute, [], run_ns, error=error, exit_actor=True)
-            self.session.flush()
-
-        if self.lanes is None:
-            end()
-        else:
-            self.lanes.close()
-            self.pending_exits.append(end)
-
-    def report_pending_exits(self) -> None:
-        """Tells the node that the actor exits, if a call requested that and no other call is running."""
-        while self.pending_exits and not self.tasks:
-            try:
-                end = self.pending_exits.pop(0)
-            except IndexError:  # another thread took it
-                return
-            end()
+        self.work.done(execute, [], run_ns, error=death.SerializeToString(), exit_actor=self.ending.exit_with_outcome())
+        self.session.flush()
 
     def _system_exit(self, e: SystemExit) -> NoReturn:
         """Exits the process as the task requested. The node detects the exit, and may retry the process's tasks."""
@@ -435,15 +429,30 @@ class Worker:
         leave(code & 0xFF)
 
     def exit_actor(self) -> NoReturn:
-        """Exits the actor from the running call."""
+        """Exits the actor from a running call, or from a thread or an asyncio task of user code."""
         task = current.get()
-        if task is not None:
+        if task is not None and task.handle in self.tasks:
             task.exits = True
+            if self._runs_own_code(task):
+                self.ending.callers.add(task.handle)
+        self.ending.exit()
         if self.is_async:
             from mobula.exceptions import AsyncioActorExit
 
             raise AsyncioActorExit()
         raise ActorExit(0)
+
+    def _runs_own_code(self, task: Task) -> bool:
+        """Reports whether the caller is the method of a call, and not a thread or an asyncio task that has inherited its context."""
+        if not self.is_async or self.lanes is None:
+            return self.work.running.get(_thread.get_ident()) is task.execute and not self.is_async
+        thread, coroutine = self.lanes.coroutines().get(task.handle, (0, None))
+        return thread == _thread.get_ident() and bool(coroutine.cr_running)
+
+    def terminate(self) -> None:
+        """Handles SIGTERM. An actor whose calls run concurrently first lets them finish."""
+        if self.lanes is None or not self.ending.drain():
+            self.stop()
 
     def stop(self) -> None:
         """Exits the process from a signal handler, unless it is already exiting.

@@ -5,7 +5,8 @@ language, and its pickle for Python. The stack is the traceback as Python prints
 reader rebuilds the exception, with its causes, and raises a RayTaskError that is also an instance of its class.
 
 An exception that does not survive pickling is sent as well as it can be: without calling its ``__init__``, then without
-the attributes that cannot be pickled, then as text.
+the attributes that cannot be pickled, then as text. A pickle that does not fit into a frame is put as an object,
+to which the error refers. The error keeps a shortened pickle for readers that cannot get that object.
 """
 
 from mobula._values.errors.pickling import class_name, exception_names, open_exception, pickle_exception

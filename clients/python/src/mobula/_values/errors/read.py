@@ -17,15 +17,30 @@ known: dict[str, Callable[[pb.ErrorLink], BaseException]] = {}
 """Factories of exceptions for the errors of other languages that generated packages declare, by registered name."""
 
 
-def unpack_error(meta: Buffer) -> BaseException:
-    """Return the exception that get raises for an encoded ErrorValue. Each call returns a new one, because it gets a traceback."""
+def unpack_error(meta: Buffer, fetch: Callable[[bytes], bytes | None] | None = None) -> BaseException:
+    """Return the exception that get raises for an encoded ErrorValue. Each call returns a new one, because it gets a traceback.
+
+    `fetch` returns the stored pickle of a large exception by its object id, or None if that object is lost. Without it, the exception is shortened.
+    """
     from google.protobuf.message import DecodeError
 
     try:
         v = pb.ErrorValue.FromString(bytes(meta))
     except DecodeError as e:
         return x.RaySystemError(f"an error that cannot be read: {e}")
+    if fetch is not None:
+        _complete(v, fetch)
     return from_error_value(v)
+
+
+def _complete(v: pb.ErrorValue, fetch: Callable[[bytes], bytes | None]) -> None:
+    """Replace the shortened pickles of an error by the stored ones."""
+    for link in v.chain:
+        if link.payload.refs and (whole := fetch(link.payload.refs)) is not None:
+            link.payload.meta = link.payload.meta[:1] + whole
+            link.payload.refs = b""
+    if v.HasField("cause"):
+        _complete(v.cause, fetch)
 
 
 def from_error_value(v: pb.ErrorValue) -> BaseException:
@@ -122,6 +137,8 @@ def _cause(v: pb.ErrorValue) -> BaseException:
             if outermost is None:
                 return _unreadable(v, failed)
             break
+        if link.payload.refs and isinstance(e2, BaseException):
+            vars(e2).setdefault("__notes__", []).append("Its large arguments and attributes were stored as an object, which is not available here.")
         if inner is None:
             outermost = e2
         elif meta[:1] == RELATIONS["cause"]:
@@ -228,14 +245,18 @@ def _actor_unavailable(v: pb.ErrorValue) -> x.RayError:
     return _known(e, v)  # type: ignore[no-any-return]
 
 
-_RECONSTRUCTION_FAILURES: dict[int, type[x.ObjectLostError]] = {
+_LOSSES: dict[int, type[x.ObjectLostError]] = {
     pb.ERROR_REASON_RETRIES_EXHAUSTED: x.ObjectReconstructionFailedMaxAttemptsExceededError,
     pb.ERROR_REASON_LINEAGE_EVICTED: x.ObjectReconstructionFailedLineageEvictedError,
+    pb.ERROR_REASON_OBJECT_NOT_RECONSTRUCTED: x.ObjectReconstructionFailedError,
+    pb.ERROR_REASON_OBJECT_OWNER_DIED: x.OwnerDiedError,
+    pb.ERROR_REASON_OBJECT_UNREACHABLE: x.ObjectFetchTimedOutError,
+    pb.ERROR_REASON_OBJECT_FREED: x.ObjectFreedError,
 }
 
 
 def _object_lost(v: pb.ErrorValue) -> x.RayError:
-    e = _RECONSTRUCTION_FAILURES.get(v.reason, x.ObjectLostError)(v.object_id.hex(), call_site=v.call_site)
+    e = _LOSSES.get(v.reason, x.ObjectLostError)(v.object_id.hex(), call_site=v.call_site)
     e._text = text_of(v)
     return _known(e, v)  # type: ignore[no-any-return]
 

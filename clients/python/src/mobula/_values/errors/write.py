@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from mobula import exceptions as x
 from mobula._gen import value_pb2 as pb
@@ -30,12 +30,14 @@ def pack_exception(
     actor_repr: str = "",
     cancelled: bool = False,
     ran: bool = True,
+    store: Callable[[bytes], bytes | None] | None = None,
 ) -> bytes:
     """Return the ErrorValue of what a task raised.
 
     `function` is its whole name, `title` what people read above the traceback ("f", "Counter.add"), beside the id and the
     repr of its actor. A KeyboardInterrupt means that the task was cancelled, a SystemExit that it ended its process. Whatever
-    the exception is, this does not raise. `ran` says whether the function was called.
+    the exception is, this does not raise. `ran` says whether the function was called. `store` puts a pickle that is too
+    large for the error, and returns the object's id, or None if there is no room.
     """
     v = pb.ErrorValue(
         kind=_kind_of(exc, cancelled),  # type: ignore[arg-type]
@@ -55,7 +57,7 @@ def pack_exception(
         if v.cause.ByteSize() > _PAYLOAD_MAX:
             v.ClearField("cause")
     notes: list[str] = []
-    _write_chain(v, exc, notes)
+    _write_chain(v, exc, notes, store)
     above = header(title or function.rpartition(".")[2] or "task", v.pid, actor_id, clip_text(actor_repr, 200))
     v.stack = clip(_headed(above, format_exception(exc)) + "".join(f"(mobula: {n})\n" for n in notes))
     return v.SerializeToString()
@@ -80,14 +82,21 @@ def _kind_of(exc: BaseException, cancelled: bool) -> int:
     return pb.ERROR_KIND_TASK_FAILED
 
 
-def _write_chain(v: pb.ErrorValue, exc: BaseException, notes: list[str]) -> None:
+def _write_chain(v: pb.ErrorValue, exc: BaseException, notes: list[str], store: Callable[[bytes], bytes | None] | None) -> None:
     """Write an exception and its causes as links."""
     room = _PAYLOAD_MAX
     for relation, e in _causes(exc):
         if isinstance(e, x.RayTaskError):
             e = e.cause
-        stream, left_behind = pickle_exception(e, room)
+        stream, left_behind = pickle_exception(e, room) if store is None else pickle_exception(e)
         link = v.chain.add(message=clip_text(clip(one_line(e)), 8192), type_name=class_name(type(e)))
+        if store is not None and stream is not None and len(stream) > room:
+            stored = store(stream)
+            stream, shortened = pickle_exception(e, room)
+            if stored is None:
+                left_behind = shortened
+            else:
+                link.payload.refs, stream = stored, stream or b""
         if relation == "":
             notes.extend(left_behind)
         if stream is None:

@@ -206,7 +206,7 @@ class Pool:
 
     Args:
         processes: the number of processes. The default is the number of CPUs in the cluster.
-        initializer: called with ``initargs`` in each process before it does anything else.
+        initializer: called with ``initargs`` in each process before it does anything else. The constructor waits for these calls.
         initargs: arguments of the initializer.
         maxtasksperchild: the number of batches after which a process is replaced. By default it is never replaced.
         context: has no effect.
@@ -243,6 +243,8 @@ class Pool:
         self._lazy: weakref.WeakSet[IMapIterator] = weakref.WeakSet()  # lazy maps that have more to submit
         self._callbacks: _CallbackThread | None = None
         self._closed = False
+        if initializer is not None:
+            self._processes.await_start()
 
     def _shared(self, func: Callable[..., Any]) -> Any:
         """Puts a function that many batches call, so that the values that it captures are sent only once."""

@@ -186,6 +186,11 @@ class Processes:
         self._closed = self._killed = False
         self._leaving: list[Any] = []  # refs that become ready when a process has exited
 
+    def await_start(self) -> None:
+        """Waits until each process has run its initializer. If an initializer has failed, the calls report that."""
+        started = [actor.__ray_ready__.remote() for actor in self._actors]
+        mobula.wait(started, num_returns=len(started))
+
     def submit(self, func: Any, calls: list[Call], pace: Pace, *, bytes_max: float, copy: bool) -> Batch:
         """Queues a batch and returns it without waiting.
 
