@@ -3,6 +3,7 @@
 import base64
 import gc
 import multiprocessing
+import os
 import pickle
 import random
 import sys
@@ -166,6 +167,37 @@ def test_a_package_without_the_loaders_reads_tensors(monkeypatch):
 def test_workers_that_get_tensors_only_through_refs_start_with_torch():
     look = mobula.remote(lambda refs: "torch" in sys.modules)
     assert mobula.get(look.remote([mobula.put(torch.ones(1))]))
+
+
+def test_code_that_gets_tensors_only_later_starts_with_torch():
+    def parent_has_torch(*_):
+        return "libtorch_cpu" in Path(f"/proc/{os.getppid()}/maps").read_text()
+
+    class Actor:
+        def __init__(self, _):
+            self.found = parent_has_torch()
+
+        def get(self):
+            return self.found
+
+    direct, by_ref, actor = mobula.remote(parent_has_torch), mobula.remote(parent_has_torch), mobula.remote(Actor)
+    mobula.get([direct.remote(0), by_ref.remote(0), actor.remote(0).get.remote()])
+    tensor = torch.ones(2)
+    assert mobula.get([direct.remote([tensor]), by_ref.remote(mobula.put(tensor)), actor.remote(tensor).get.remote()]) == [True] * 3
+
+
+@pytest.mark.parametrize(
+    ("views", "storages"),
+    [(list, 1), (lambda t: list(t.T), 1), (lambda t: t.chunk(7, 1), 1), (lambda t: [t[i : i + 3] for i in range(300)], 3), (lambda t: [t, t[:]], 2)],
+    ids=["rows", "columns", "chunks", "windows", "tied"],
+)
+def test_views_share_a_mapping_unless_they_overlap(views, storages):
+    sent = views(torch.rand(500, 512))
+    got = through_store(sent)
+    assert len({view.untyped_storage().data_ptr() for view in got}) == storages and is_shared(got[0])
+    for number, view in enumerate(got):
+        view += number
+    assert all(view.equal(original + number) for number, (view, original) in enumerate(zip(got, sent, strict=True)))
 
 
 def test_a_driver_may_keep_more_tensors_than_the_store_holds():

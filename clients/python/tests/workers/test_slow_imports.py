@@ -214,3 +214,24 @@ def f():
 mobula.get(f.remote())
 """
     run(home, script)
+
+
+def test_code_that_sets_a_variable_before_an_import_gets_no_other_packages(home: Path) -> None:
+    cases = {
+        "import os\ndef f(): os.environ['A'] = '1'; import pandas": True,
+        "def f(): import settings; settings.apply(); import model": True,
+        "import sets_first\ndef f(): return sets_first": True,
+        "import sets_last\ndef f(): return sets_last": True,
+        "def f(): import dotenv, pandas": True,
+        "import os\ndef f(): os.environ['A'] = '1'; import json, lazy": False,
+        "import os, torch\ndef f(): os.environ['A'] = torch.x; from torch.nn import Linear": False,
+        "def f(): import pandas, torch": False,
+    }
+    script = f"""
+from mobula._calls import slow_imports
+for source, wanted in {cases}.items():
+    names = {{"__name__": "__main__"}}
+    exec(source, names)
+    assert (slow_imports.NO_OTHERS in slow_imports.predict(names["f"])) == wanted, source
+"""
+    run(home, script)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, Unpack
 
 from mobula import _values
 from mobula._calls.bind import bind_class
-from mobula._calls.call import ACTOR, INLINE_MAX, ISOLATED, NAME_MAX, PYTHON, Call, call_site, full_name, put_large
+from mobula._calls.call import ACTOR, INLINE_MAX, ISOLATED, NAME_MAX, PYTHON, Call, call_site, full_name, may_have_tensors, put_large
 from mobula._calls.code import Code
 from mobula._calls.describe import NOTHING, Class, CrossLanguageClass, describe
 from mobula._calls.handle import ActorHandle, check_namespace, look_up
@@ -55,9 +55,11 @@ class ActorClass(Generic[T]):
         self.__wrapped__ = cls
         self._description: Class | None = None
         init: Any = cls.__init__
-        self._constructor = signature_of(init, skip_first=True) if _has_init(cls) else NOTHING
         self._code = Code()
-        self._template: tuple[Session, Template] | None = None
+        self._template: tuple[Session, Template, tuple[str, ...] | None] | None = None
+        self._constructor = (
+            signature_of(init, skip_first=True) if _has_init(cls) else NOTHING
+        )  # set last: it tells other threads that the rest exists
 
     if not TYPE_CHECKING:  # hidden from type checkers, so that they report a direct call
 
@@ -89,7 +91,8 @@ class ActorClass(Generic[T]):
             raise AttributeError(name)
         if "_constructor" not in state:  # the object was unpickled, and its class is complete by now
             self._set(self._class, self._default_options)
-            return getattr(self, name)
+        if name in state:  # another thread may have set it since the first lookup
+            return state[name]
         if name.startswith("__"):
             raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
         return getattr(self._class, name)
@@ -118,12 +121,14 @@ class ActorClass(Generic[T]):
         self._constructor.check(args, kwargs)
         s = session()
         description = self._describe()
-        known = self._template
-        if known is None or known[0] is not s:
-            self._code.find_imports(self._class, args, kwargs)
-            known = self._template = (s, self._register(s, description))
-        template = known[1] if process.capture is None else self._register(s, description, process.capture)
+        self._code.find_imports(self._class, args, kwargs)
         packed, ref_args, keywords = _values.pack_args(args, kwargs, function=f"{self._class_name}.__init__")
+        if self._code.awaits_tensors and may_have_tensors(packed, ref_args):
+            self._code.expect_tensors(self._class)
+        known, imports = self._template, self._code.imports
+        if known is None or known[0] is not s or known[2] != imports:
+            known = self._template = (s, self._register(s, description), imports)
+        template = known[1] if process.capture is None else self._register(s, description, process.capture)
         if packed.size > INLINE_MAX:
             args, kwargs = put_large(s, args, kwargs, False)
             packed, ref_args, keywords = _values.pack_args(args, kwargs, function=f"{self._class_name}.__init__")
@@ -168,9 +173,10 @@ class ActorClass(Generic[T]):
         return code_digest.digests_of(self._class)
 
     def _describe(self) -> Class:
-        if self._description is None:
-            self._description = describe(self._class, self._class_name)
-        return self._description
+        description = self._description
+        if description is None:
+            description = self._description = describe(self._class, self._class_name)
+        return description
 
     def _register(self, s: Session, description: Class, capture: Capture | None = None) -> Template:
         options = self._default_options if capture is None else captured(self._default_options, capture)
@@ -185,6 +191,8 @@ class ActorClass(Generic[T]):
         check_actor(merged, in_options=True)
         if "concurrency_groups" in self._default_options:
             merged["concurrency_groups"] = self._default_options["concurrency_groups"]
+        if "_constructor" not in self.__dict__:  # another thread may be setting the attributes
+            self._set(self._class, self._default_options)
         self._describe()
         other: ActorClass[T] = ActorClass.__new__(ActorClass)
         other.__dict__.update(self.__dict__)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from types import CodeType, FunctionType
 from typing import TYPE_CHECKING, Any, ParamSpec
 
@@ -39,6 +39,9 @@ DYNAMIC = b"dynamic"
 
 INLINE_MAX = 100 << 10
 """The most bytes of arguments that are sent inline as they are. Above this, large arguments are put, and the worker reads them from shared memory."""
+
+TENSORS = "mobula._values.tensors"
+"""The module that a process imports when it first sends or receives a tensor. The pickle of a tensor has its name."""
 
 _LARGE = 32 << 10
 _TOGETHER = 512 << 10
@@ -80,12 +83,12 @@ def _flags(function: Any) -> int:
 class Call:
     """The state that many calls of a function or method share within one session."""
 
-    __slots__ = ("count", "display_name", "field", "large", "name", "portable", "registered", "returns", "session", "streaming", "template")
+    __slots__ = (
+        "count", "display_name", "field", "for_tensors", "large", "name", "portable", "registered", "returns", "session", "streaming", "template",
+    )  # fmt: skip
 
     def __init__(self, s: Session, template: Template, name: str, returns: int | str, portable: bool = False, display_name: str = "") -> None:
         self.session = s
-        self.registered = template  # kept for as long as its number is used
-        self.template = template.number
         self.name = name
         self.display_name = display_name  # the option `name`, if the template does not have it
         self.returns = returns  # a number, "streaming" or "dynamic"
@@ -93,11 +96,23 @@ class Call:
         self.streaming = returns == "streaming"
         self.portable = portable
         self.large = False  # the last call had large arguments, so the next call probably has too
+        self.for_tensors: Callable[[], Template] | None = None  # registers the template whose workers have torch, if they do not yet
+        self._use(template)
+
+    def _use(self, template: Template) -> None:
         # The encoded template field for the shortcut in `submit`. It is empty if the shortcut does not apply.
-        self.field = tags.SUBMIT_TEMPLATE + varint(template.number) if returns == 1 and not portable else b""
-        if display_name and self.field:
-            encoded = display_name.encode()
-            self.field += tags.SUBMIT_NAME + varint(len(encoded)) + encoded
+        field = tags.SUBMIT_TEMPLATE + varint(template.number) if self.returns == 1 and not self.portable else b""
+        if self.display_name and field:
+            encoded = self.display_name.encode()
+            field += tags.SUBMIT_NAME + varint(len(encoded)) + encoded
+        self.template, self.field = template.number, field
+        self.registered = template  # kept for as long as its number is used
+
+    def _expect_tensors(self) -> None:
+        """Sends this call and all later calls to workers that already have torch."""
+        register, self.for_tensors = self.for_tensors, None
+        if register is not None:
+            self._use(register())
 
     def submit(self, args: tuple[Any, ...], kwargs: dict[str, Any], actor_id: bytes = b"") -> Any:
         """Submits a call whose arguments were checked, and returns the result of `.remote`. The call site is two frames up."""
@@ -108,6 +123,8 @@ class Call:
             frame = sys._getframe(2)
             known = s.registry.sites.get((id(frame.f_code), frame.f_lasti))
             site = known[2] if known is not None else _site_field(call_site(s, frame))
+            if encoded[1] and self.for_tensors is not None and TENSORS in sys.modules:
+                self._expect_tensors()
             fields = self.field + encoded[0] + site
             if task is not None:
                 fields += tags.SUBMIT_PARENT + varint(task.handle)
@@ -121,6 +138,8 @@ class Call:
         if self.large:
             args, kwargs = self._put_if_large(args, kwargs)
         packed, ref_args, keywords = _values.pack_args(args, kwargs, portable=self.portable, function=self.name)
+        if self.for_tensors is not None and may_have_tensors(packed, ref_args):
+            self._expect_tensors()
         if packed.size > INLINE_MAX:
             self.large = True
             args, kwargs = put_large(s, args, kwargs, self.portable)
@@ -187,6 +206,11 @@ class Call:
             return ObjectRef(self.session.put(packed), self.session)
 
         return tuple(map(put, args)), {k: put(v) for k, v in kwargs.items()}
+
+
+def may_have_tensors(arguments: _values.Packed, ref_args: list[tuple[int, bytes]]) -> bool:
+    """Reports whether packed arguments have tensors, or have refs in a process that has sent or received tensors."""
+    return TENSORS in sys.modules and bool(ref_args or arguments.refs or TENSORS.encode() in arguments.meta)
 
 
 def put_large(s: Session, args: Any, kwargs: dict[str, Any], portable: bool) -> tuple[tuple[Any, ...], dict[str, Any]]:

@@ -63,11 +63,12 @@ class Code:
     node and the workers forget the function.
     """
 
-    __slots__ = ("_definition", "_names", "_recent", "imports")
+    __slots__ = ("_definition", "_names", "_recent", "awaits_tensors", "imports")
 
     def __init__(self) -> None:
         self._definition: ObjectRef[Any] | None = None
         self.imports: tuple[str, ...] | None = None  # the slow packages that its workers need; None before the first call
+        self.awaits_tensors = False  # `imports` lacks torch, and is computed again for the first call that may have tensors
         self._recent: dict[bytes, Template] = {}
         self._names: set[str] = set()
 
@@ -84,7 +85,19 @@ class Code:
     def find_imports(self, thing: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         """Sets ``imports`` from the code of ``thing`` and the arguments of its first call."""
         if self.imports is None:
-            self.imports = _slow_imports().predict(thing, (*args, *kwargs.values()))
+            imports = _slow_imports().predict(thing, (*args, *kwargs.values()))
+            self.awaits_tensors, self.imports = "torch" not in imports, imports
+
+    def expect_tensors(self, thing: Any) -> None:
+        """Adds torch to ``imports`` if the code allows that, because the arguments of a later call may have tensors."""
+        if self.awaits_tensors:
+            imports = _slow_imports().predict(thing, tensors=True)
+            self.imports, self.awaits_tensors = imports if "torch" in imports else self.imports, False
+
+    def register_for_tensors(self, s: Session, template: task_pb2.Template, thing: Any, name: str) -> Template:
+        """Is `register` after `expect_tensors`."""
+        self.expect_tensors(thing)
+        return self.register(s, template, thing, name)
 
     def register(self, s: Session, template: task_pb2.Template, thing: Any, name: str) -> Template:
         """Registers the template with the code of ``thing``, and returns it."""
@@ -95,13 +108,14 @@ class Code:
         template.definition = definition._id
         chosen = _slow_imports().chosen(template.options)
         if imports := self.imports if chosen is None else chosen:
-            template.imports[:] = imports
+            template.only_listed_imports = imports[-1] == _slow_imports().NO_OTHERS
+            template.imports[:] = imports[:-1] if template.only_listed_imports else imports
         content: bytes = template.SerializeToString(deterministic=True)
         registered = s.registry.template(content)
         recent = self._recent
         recent[content] = registered
         if len(recent) > _RECENT_MAX:
-            recent.pop(next(iter(recent), b""), None)
+            recent.pop(next(iter(recent.copy()), b""), None)  # another thread may be adding a template
         return registered
 
 

@@ -45,8 +45,8 @@ class RemoteFunction(Generic[P, R_co]):
         self._options = options
         self._function_name = full_name(function)
         self._is_generator = is_generator(function)
-        self._signature = signature_of(function)
-        self._low, self._high = self._signature.low, self._signature.high
+        signature = signature_of(function)
+        self._low, self._high = signature.low, signature.high
         self._code = Code()
         self._call: Call | None = None
         self._original: RemoteFunction[P, R_co] | None = None  # the function from which this copy differs only in the option `name`
@@ -55,6 +55,7 @@ class RemoteFunction(Generic[P, R_co]):
         for name in ("__module__", "__name__", "__qualname__", "__doc__"):
             setattr(self, name, getattr(function, name, None))
         self.__wrapped__ = function
+        self._signature = signature  # set last, because it tells other threads that all attributes exist
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> NoReturn:
         raise TypeError(
@@ -97,6 +98,7 @@ class RemoteFunction(Generic[P, R_co]):
         check_task(merged, in_options=True, is_generator=self._is_generator)
         if "max_calls" in self._options:
             merged["max_calls"] = self._options["max_calls"]
+        self._complete()
         other: RemoteFunction[P, R_co] = RemoteFunction.__new__(RemoteFunction)
         other.__dict__.update(self.__dict__)
         other._options, other._call = merged, None
@@ -120,7 +122,9 @@ class RemoteFunction(Generic[P, R_co]):
         call = original._call
         if call is None or call.session is not s:
             call = original._connect()
-        return Call(s, call.registered, call.name, call.returns, display_name=name)
+        renamed = Call(s, call.registered, call.name, call.returns, display_name=name)
+        renamed.for_tensors = call.for_tensors
+        return renamed
 
     def _make_call(self, options: Mapping[str, Any]) -> Call:
         s = session()
@@ -129,7 +133,11 @@ class RemoteFunction(Generic[P, R_co]):
         name = ""
         if template.options.name and s.submit_names and not self._code.admits_name(template.options.name):
             name, template.options.name = template.options.name, ""
-        return Call(s, self._code.register(s, template, self._function, self._function_name), self._function_name, returns, display_name=name)
+        code, awaits_tensors = self._code, self._code.awaits_tensors
+        call = Call(s, code.register(s, template, self._function, self._function_name), self._function_name, returns, display_name=name)
+        if awaits_tensors:
+            call.for_tensors = partial(code.register_for_tensors, s, template, self._function, self._function_name)
+        return call
 
     def _captured(self, capture: Capture, plain: Call) -> Call:
         """Returns the call to use inside a task whose placement group captures child tasks."""
@@ -147,10 +155,15 @@ class RemoteFunction(Generic[P, R_co]):
         self._function, self._options = state
 
     def __getattr__(self, name: str) -> Any:
-        if name.startswith("__") or "_function" not in self.__dict__ or "_signature" in self.__dict__:
+        if name.startswith("__") or "_function" not in self.__dict__:
             raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
-        self._set(self._function, self._options)
-        return getattr(self, name)
+        self._complete()
+        return object.__getattribute__(self, name)  # another thread may have set it since the first lookup
+
+    def _complete(self) -> None:
+        """Sets the attributes of a function that was unpickled."""
+        if "_signature" not in self.__dict__:
+            self._set(self._function, self._options)
 
     def __repr__(self) -> str:
         return f"RemoteFunction({self._function_name})"

@@ -217,6 +217,12 @@ def _find(name: str) -> ModuleSpec | None:
     return None if spec is None or _is_installed(spec.origin) else spec
 
 
+def is_package(module: str) -> bool:
+    """Reports whether a module belongs neither to the program, nor to Python, nor to Mobula."""
+    top = module.partition(".")[0]
+    return top not in sys.stdlib_module_names and top not in ("mobula", "ray", SETTINGS_CHANGE) and not _is_own(top)
+
+
 def _is_own(module: str) -> bool:
     return module == "__main__" or _find(module) is not None
 

@@ -1,7 +1,8 @@
 """Chooses the packages that a zygote imports for a function or a class while its workers wait: torch, and what is used with it.
 
 A package that is missed only costs time, because the worker imports it. A package that is imported too early may miss a setting. So if the
-program may change a setting before its own import, the package is not chosen.
+program may change a setting before its own import, the package is not chosen, and its workers get nothing from the zygote that
+imports the driver's packages in the background.
 """
 
 from __future__ import annotations
@@ -10,7 +11,8 @@ import os
 import sys
 from typing import TYPE_CHECKING
 
-from mobula._calls.reach import SETTINGS_CHANGE, Reach, in_order
+from mobula._calls.call import TENSORS
+from mobula._calls.reach import SETTINGS_CHANGE, Reach, in_order, is_package
 from mobula._session.process import process
 
 if TYPE_CHECKING:
@@ -38,6 +40,9 @@ _MUST_BE_FIRST = frozenset({SETTINGS_CHANGE, "comet_ml", "dotenv", "eventlet", "
 """Packages that configure or patch the packages that are imported after them."""
 _NAMES_MAX = 16
 
+NO_OTHERS = "<no others>"
+"""The last item of a list of packages, if the workers must not have any other preloaded package."""
+
 
 def chosen(options: task_pb2.Options) -> tuple[str, ...] | None:
     """Returns the packages if the user's settings determine them, and None if the code does."""
@@ -52,23 +57,53 @@ def chosen(options: task_pb2.Options) -> tuple[str, ...] | None:
             return ()
         return tuple(dict.fromkeys(part for name in names for part in (*_NEEDS.get(name, ()), name)))[:_NAMES_MAX]
     hook = "worker_process_setup_hook"  # It is promised to run before the imports of tasks.
-    return () if job.get(hook) or hook in options.runtime_env else None
+    return (NO_OTHERS,) if job.get(hook) or hook in options.runtime_env else None
 
 
-def predict(code: object, arguments: tuple[object, ...] = ()) -> tuple[str, ...]:
-    """Returns the packages for a function or class that is called with these arguments, in the order of their import."""
+def predict(code: object, arguments: tuple[object, ...] = (), *, tensors: bool = False) -> tuple[str, ...]:
+    """Returns the packages for a function or class that is called with these arguments, or with tensors, in the order of their import."""
     try:
-        return _predict(Reach(code, arguments))
+        reach = Reach(code, arguments)
+        if tensors:
+            reach.loaded.add("torch")
+        return (*_predict(reach), NO_OTHERS) if _sets_before_import(reach) else _predict(reach)
     except Exception:  # Unusual objects, importers or bytecode must not fail the call.
         return ()
 
 
+def _sets_before_import(reach: Reach) -> bool:
+    """Reports whether the code may change a setting, and then import an installed package for the first time."""
+    if not reach.changes_settings and _needs_no_reading({(name, True) for name in reach.loaded} | reach.imported):
+        return False
+    loaded: set[str] = set()  # the packages that unpickling imports, before the code runs
+    changed = reach.changes_settings
+    seen: set[tuple[str, bool]] = set()
+    for root in sorted(reach.loaded, key=lambda name: (is_package(name), name)):
+        changed_here = False
+        for name, certain in in_order(root, True, seen):
+            if is_package(name) and (top := name.partition(".")[0]) not in loaded:
+                if changed_here:
+                    return True
+                if certain:
+                    loaded.add(top)
+            changed_here |= name in _MUST_BE_FIRST
+        changed |= changed_here
+    later = {name for root, certain in reach.imported for name, _ in in_order(root, certain, seen)}
+    changed |= not _MUST_BE_FIRST.isdisjoint(later)
+    return changed and any(is_package(name) and name.partition(".")[0] not in loaded for name in later)
+
+
+def _needs_no_reading(roots: set[tuple[str, bool]]) -> bool:
+    """Reports whether this process has imported the same modules without torch, so that their files need not be read."""
+    return "torch" not in sys.modules and "transformers" not in sys.modules and all(name in sys.modules for name, certain in roots if certain)
+
+
 def _predict(reach: Reach) -> tuple[str, ...]:
     roots = {(name, True) for name in reach.loaded} | reach.imported
-    if reach.has_refs and "mobula._values.tensors" in sys.modules:  # This process has sent or received tensors, so the refs may have some.
+    if reach.has_refs and TENSORS in sys.modules:  # This process has sent or received tensors, so the refs may have some.
         roots.add(("torch", True))
-    if "torch" not in sys.modules and "transformers" not in sys.modules and all(name in sys.modules for name, certain in roots if certain):
-        return ()  # This process has the same modules without torch, so their files need not be read.
+    if _needs_no_reading(roots):
+        return ()
     seen: set[tuple[str, bool]] = set()
     found = {event for name, certain in roots for event in in_order(name, certain, seen)}
     needed = {name for name, certain in found if certain}

@@ -1,7 +1,7 @@
 """Pickles torch's CPU tensors with their bytes out of band. Import this module only after the program has imported torch.
 
-The result equals that of plain pickle. In particular, each tensor gets a storage of its own, even if it shared a storage in the sender. The bytes of
-a large storage are sent only once.
+The result equals that of plain pickle. In particular, a write to one tensor never changes another, even if the two shared memory in the sender.
+The bytes of a large storage are sent only once, and its views share a storage in the reader too unless they overlap (`tensor_views`).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any
 
 import torch
 
-from mobula._values import tensor_storage
+from mobula._values import tensor_storage, tensor_views
 from mobula._values.loaders import with_fallback
 
 _OUT_OF_BAND_MIN = 8 << 10
@@ -23,7 +23,7 @@ _MAPPED_MIN = 256 << 10
 """A smaller storage is copied by its reader, which is faster than a mapping."""
 _CPU = torch.device("cpu")
 
-Contents = dict[tuple[int, int], tuple[object]]
+Contents = dict[tuple[int, int], tuple[object, ...]]
 """The large storages in one pickle, by address and length. An entry keeps its storage alive, so that no other storage gets the address."""
 
 
@@ -66,8 +66,11 @@ def _array_type(exponent: int) -> Any:
     return ctypes.c_ubyte * (1 << exponent)
 
 
-def _content(storage: Any, contents: Contents) -> tuple[object] | None:
-    """Returns the bytes of a storage in a tuple, because pickle memoizes a tuple but not a buffer. Returns None if the storage has no memory."""
+def _content(storage: Any, contents: Contents) -> tuple[object, ...] | None:
+    """Returns the bytes of a storage in a tuple, because pickle memoizes a tuple but not a buffer. Returns None if the storage has no memory.
+
+    The tuple of a large storage also has an empty list, in which the reader keeps the storages that it has created for these bytes.
+    """
     address, size = key = storage.data_ptr(), storage.nbytes()
     if size and not address:
         return None
@@ -76,19 +79,23 @@ def _content(storage: Any, contents: Contents) -> tuple[object] | None:
     if key not in contents:  # Tensor.numpy would be simpler, but it forbids the sender to resize the tensor afterwards
         array = _array_type(size.bit_length()).from_address(address)
         array.storage = storage
-        contents[key] = (pickle.PickleBuffer(memoryview(array).cast("B")[:size].toreadonly()),)
+        contents[key] = (pickle.PickleBuffer(memoryview(array).cast("B")[:size].toreadonly()), [])
     return contents[key]
 
 
-def load_tensor(content: tuple[Any], dtype: str, offset: int, shape: tuple[int, ...], strides: tuple[int, ...], requires_grad: bool) -> object:
+def load_tensor(content: tuple[Any, ...], dtype: str, offset: int, shape: tuple[int, ...], strides: tuple[int, ...], requires_grad: bool) -> object:
     """Creates the tensor that `_reduce_tensor` has reduced."""
-    tensor = torch.empty(0, dtype=getattr(torch, dtype), device=_CPU).set_(_writable_storage(content[0]), offset, shape, strides)
+    if len(content) > 1:
+        storage = tensor_views.storage_for(content[1], lambda: _writable_storage(content[0]), dtype, offset, shape, strides)
+    else:
+        storage = _writable_storage(content[0])
+    tensor = torch.empty(0, dtype=getattr(torch, dtype), device=_CPU).set_(storage, offset, shape, strides)
     if requires_grad:
         tensor.requires_grad = True
     return tensor
 
 
-def load_storage(content: tuple[Any], dtype: str) -> object:
+def load_storage(content: tuple[Any, ...], dtype: str) -> object:
     """Creates the storage that `_reduce_storage` has reduced."""
     return torch.TypedStorage(wrap_storage=_writable_storage(content[0]), dtype=getattr(torch, dtype), _internal=True)
 

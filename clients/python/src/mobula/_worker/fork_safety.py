@@ -13,6 +13,8 @@ import weakref
 from collections.abc import Callable, Iterator
 from typing import Any, NoReturn
 
+from mobula._worker import generators
+
 _LAZY_PARTS = {"transformers": ("modeling_utils", "models.auto.modeling_auto", "models.auto.tokenization_auto")}
 """The slow modules that a package imports only when a model is first used."""
 _STARTS_CUDA = "its import starts CUDA"
@@ -22,7 +24,7 @@ def import_package(name: str) -> str | None:
     """Imports a package, and returns the reason if this process must not fork workers afterwards. A missing package is no such reason."""
     attempts: list[str] = []
     try:
-        with _without_cuda(attempts):
+        with _without_cuda(attempts), generators.recording():
             __import__(name)
             for part in _LAZY_PARTS.get(name, ()):
                 __import__(f"{name}.{part}")

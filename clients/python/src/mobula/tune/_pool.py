@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 import mobula
+from mobula._calls import slow_imports
 from mobula._program.capacity import Capacity, Machine, total
 from mobula._program.node_demand import COUNT_MAX, Need, NodeDemand
 from mobula.air import PlacementGroupFactory
@@ -63,8 +64,16 @@ class Process:
 
 
 @functools.cache
-def _host_class() -> Any:
-    return mobula.remote(TrialHost)
+def _host_class(imports: tuple[str, ...]) -> Any:
+    actor: Any = mobula.remote(TrialHost)
+    actor._code.imports = imports
+    return actor
+
+
+def imports_for(trainable: object) -> tuple[str, ...]:
+    """Returns the packages for which the processes of trials wait. They wait only if they cannot use the packages that are preloaded anyway."""
+    imports = slow_imports.predict(trainable)
+    return imports if slow_imports.NO_OTHERS in imports else ()
 
 
 def _fits(needed: Mapping[str, float], there: Mapping[str, float]) -> bool:
@@ -94,8 +103,8 @@ def _obstacle(resources: PlacementGroupFactory, nodes: Sequence[Machine]) -> str
 class Pool:
     """Starts processes while the cluster has room for them, and runs the generators that work with them."""
 
-    def __init__(self, name: str, most: int | None, runtime_env: Mapping[str, object] | None) -> None:
-        self._name, self._most, self._runtime_env = name, most, runtime_env
+    def __init__(self, name: str, most: int | None, runtime_env: Mapping[str, object] | None, imports: tuple[str, ...]) -> None:
+        self._name, self._most, self._runtime_env, self._imports = name, most, runtime_env, imports
         self._processes: set[Process] = set()
         self._held: dict[str, float] = {}
         self._calls: dict[mobula.ObjectRef[Any], tuple[Process, Steps]] = {}
@@ -152,7 +161,7 @@ class Pool:
         elif resources.bundle_label_selector:
             options["label_selector"] = resources.bundle_label_selector[0]
         try:
-            host = _host_class().options(resources=own, runtime_env=self._runtime_env, **options).remote(self._name)
+            host = _host_class(self._imports).options(resources=own, runtime_env=self._runtime_env, **options).remote(self._name)
         except BaseException:
             if group is not None:
                 remove_placement_group(group)

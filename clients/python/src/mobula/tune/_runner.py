@@ -21,7 +21,7 @@ from mobula.tune._errors import TuneError, headline
 from mobula.tune._generator import TrialGenerator
 from mobula.tune._journal import Journal
 from mobula.tune._plan import Plan
-from mobula.tune._pool import CallError, Pool, Process, Steps
+from mobula.tune._pool import CallError, Pool, Process, Steps, imports_for
 from mobula.tune._snapshot import Unfinished
 from mobula.tune._text import warn
 from mobula.tune._trial import Trial
@@ -58,7 +58,7 @@ class Runner:
     def __init__(self, plan: Plan, name: str, generator: TrialGenerator, journal: Journal, committer: Committer, display: Display) -> None:
         self._plan, self._name, self._generator, self._journal, self._display = plan, name, generator, journal, display
         self._committer = committer
-        self._pool = Pool(plan.name, plan.concurrency, plan.run.worker_runtime_env)
+        self._pool = Pool(plan.name, plan.concurrency, plan.run.worker_runtime_env, imports_for(plan.trainable))
         self._trainable = mobula.put(plan.trainable)
         self.trials: list[Trial] = []
         self._live: dict[Trial, None] = {}
