@@ -208,7 +208,7 @@ libraries-extended: python .venv-libraries/built .bin/minio.built ## Run the cas
 
 .PHONY: python-long
 python-long: python typescript ## Run the long tests of the Python client.
-	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,hosts llm_frameworks ray_clients search_service switch gvisor random_programs \
+	@$(call pytest-in,.venv) -m slow $(CORE_ONLY) $(addprefix --ignore tests/,hosts llm_frameworks oracles ray_clients search_service switch gvisor random_programs \
 	  observability/test_breakpoints.py cluster/test_upgrade.py endurance/test_node_limits.py)
 
 .PHONY: limits-test
@@ -262,6 +262,10 @@ third-party-torch-test: python ## Run those of them that need torch.
 
 llm-test-%: python ## Start a framework for language models on two nodes with declared GPUs. % is vllm, verl, openrlhf, xenna or ray.
 	@$(call pytest-in,.venv) -m slow tests/llm_frameworks -k test_$*_
+
+.PHONY: oracles-test
+oracles-test: python $(RAY_NEEDS) ## Compare random programs with real Ray, and forked workers with fresh interpreters. ORACLE_SEED=N repeats a run.
+	@$(call pytest-in,.venv,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) -m slow tests/oracles
 
 .PHONY: ray-clients-test
 ray-clients-test: python $(RAY_NEEDS) ## Drive a node's HTTP port with Ray's own clients. RAY_PYTHON=PATH uses an installed Ray.
