@@ -72,6 +72,8 @@ def _host_class(imports: tuple[str, ...]) -> Any:
 
 def imports_for(trainable: object) -> tuple[str, ...]:
     """Returns the packages for which the processes of trials wait. They wait only if they cannot use the packages that are preloaded anyway."""
+    while (inner := getattr(trainable, "__dict__", {}).get("_unwrapped")) is not None:  # set by with_parameters and with_resources
+        trainable = inner
     imports = slow_imports.predict(trainable)
     return imports if slow_imports.NO_OTHERS in imports else ()
 

@@ -97,7 +97,7 @@ def _wrapped(trainable: Any, refs: Mapping[str, mobula.ObjectRef[Any]]) -> Any:
         def setup(self: Trainable, config: Metrics, **more: object) -> None:
             base.setup(self, config, **values(), **more)
 
-        return type(base)(base.__name__, (base,), {"setup": setup})
+        return type(base)(base.__name__, (base,), {"setup": setup, "_unwrapped": base})
 
     def call(*args: object, **more: object) -> object:
         return trainable(*args, **values(), **more)
@@ -109,7 +109,7 @@ def _wrapped(trainable: Any, refs: Mapping[str, mobula.ObjectRef[Any]]) -> Any:
         raise TypeError(f"{name_of(trainable)}{signature} cannot take a configuration and {list(refs)}: {e}") from None
     left = [p.replace(annotation=p.empty) for p in signature.parameters.values() if p.name not in refs]
     call.__name__ = name_of(trainable)
-    vars(call).update(__signature__=inspect.Signature(left), _resources=getattr(trainable, "_resources", None))
+    vars(call).update(__signature__=inspect.Signature(left), _resources=getattr(trainable, "_resources", None), _unwrapped=trainable)
     return call
 
 
