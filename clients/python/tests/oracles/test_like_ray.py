@@ -26,6 +26,7 @@ def test_random_programs_observe_the_same(binary, tmp_path, first_seed):
     assert python, "MOBULA_RAY_PYTHON names no Python that has Ray: run make oracles-test"
     (tmp_path / "ray_bootstrap_config.yaml").write_text("{}")  # With this file, Ray does not ask the metadata addresses of clouds.
     env = environment(HOME=str(tmp_path), RAY_ADDRESS="local", RAY_USAGE_STATS_ENABLED="0", RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER="0")
+    env["RAY_raylet_start_wait_time_s"] = "120"  # The default is too short for a busy machine.
     for name in ("PYTHONPATH", "MOBULA_RAY"):
         env.pop(name, None)
     expected = observe([python], env, first_seed)
