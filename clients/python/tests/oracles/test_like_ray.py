@@ -10,7 +10,7 @@ import pytest
 from support.nodes import environment
 
 PROGRAM = str(Path(__file__).with_name("actors_and_streams.py"))
-SEEDS = 120
+SEEDS = int(os.environ.get("ORACLE_SEEDS", "120"))
 
 
 def observe(command, env, first_seed):

@@ -9,7 +9,7 @@ from __future__ import annotations
 import ctypes
 import pickle
 from collections.abc import Callable
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 import torch
@@ -85,10 +85,8 @@ def _content(storage: Any, contents: Contents) -> tuple[object, ...] | None:
 
 def load_tensor(content: tuple[Any, ...], dtype: str, offset: int, shape: tuple[int, ...], strides: tuple[int, ...], requires_grad: bool) -> object:
     """Creates the tensor that `_reduce_tensor` has reduced."""
-    if len(content) > 1:
-        storage = tensor_views.storage_for(content[1], lambda: _writable_storage(content[0]), dtype, offset, shape, strides)
-    else:
-        storage = _writable_storage(content[0])
+    create = partial(_writable_storage, content[0])
+    storage = tensor_views.storage_for(content[1], create, dtype, offset, shape, strides) if len(content) > 1 else create()
     tensor = torch.empty(0, dtype=getattr(torch, dtype), device=_CPU).set_(storage, offset, shape, strides)
     if requires_grad:
         tensor.requires_grad = True
