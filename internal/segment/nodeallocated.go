@@ -12,6 +12,12 @@ import (
 type NodeAllocated struct {
 	file   *os.File
 	length uint64
+	onDisk bool
+}
+
+// OnDisk returns a file on disk as a node-allocated segment. Such a file cannot be sealed.
+func OnDisk(f *os.File, length uint64) NodeAllocated {
+	return NodeAllocated{file: f, length: length, onDisk: true}
 }
 
 // AllocateForWriter creates a segment of a length in whole pages. It takes no memory before it is written.
@@ -35,6 +41,9 @@ func (l NodeAllocated) File() *os.File { return l.file }
 // Finish seals the segment, so that no process can change it, including its writer. If the segment's length has changed
 // since its creation, the error wraps ErrUntrusted.
 func (l NodeAllocated) Finish() error {
+	if l.onDisk {
+		return checkFile(l.file, l.length)
+	}
 	if err := finish(l.file); err != nil {
 		return fmt.Errorf("finish a node-allocated segment: %w", err)
 	}

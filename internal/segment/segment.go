@@ -114,9 +114,26 @@ func newSegment(f *os.File, length uint64) (*Segment, error) {
 	if err := seal(f); err != nil {
 		return nil, errors.Join(err, os.NewSyscallError("munmap", unix.Munmap(data)))
 	}
+	return withMapping(f, data), nil
+}
+
+// openFile maps a file on disk that the node has created for a writer. It takes the descriptor over, also when it fails.
+func openFile(f *os.File, length uint64) (*Segment, error) {
+	var data []byte
+	err := checkFile(f, length)
+	if err == nil {
+		data, err = mapShared(f, length, unix.PROT_READ|unix.PROT_WRITE)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("map a file for values: %w", err), f.Close())
+	}
+	return withMapping(f, data), nil
+}
+
+func withMapping(f *os.File, data []byte) *Segment {
 	s := &Segment{file: f, data: data}
 	s.back = func(offset, n uint64) error { return back(f, data, offset, n) }
-	return s, nil
+	return s
 }
 
 // File returns the segment's descriptor, which can be sent to other processes. The segment owns it, and Close closes

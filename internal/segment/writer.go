@@ -26,6 +26,9 @@ type Grant struct {
 	Segment uint32
 	// Length is the length of the new segment, in bytes.
 	Length uint64
+	// File is set if the store has no memory, and the node has created the segment on disk. Such a segment is not announced.
+	// AddSegment takes the descriptor over.
+	File *os.File
 }
 
 // Granter is the Writer's interface to the node manager. Its methods may be called concurrently, by the goroutines that
@@ -217,13 +220,21 @@ func (w *Writer) recordAllocation(a *arena, page uint32, size uint64) Block {
 // AddSegment creates the segment that the node granted for an object of size bytes, announces it, and serves waiters
 // from it. If the segment cannot be created, the grant is given back.
 func (w *Writer) AddSegment(g Grant, size uint64) error {
-	s, err := w.create(fmt.Sprintf("%s-%d", w.cfg.Name, g.Segment), g.Length)
+	var s *Segment
+	var err error
+	if g.File != nil {
+		s, err = openFile(g.File, g.Length)
+	} else {
+		s, err = w.create(fmt.Sprintf("%s-%d", w.cfg.Name, g.Segment), g.Length)
+	}
 	if err != nil {
 		w.granter.GiveBack(g.Segment)
 		return err
 	}
-	if err := w.granter.Announce(g, s.File()); err != nil {
-		return errors.Join(fmt.Errorf("announce segment %d: %w", g.Segment, err), s.Close())
+	if g.File == nil {
+		if err := w.granter.Announce(g, s.File()); err != nil {
+			return errors.Join(fmt.Errorf("announce segment %d: %w", g.Segment, err), s.Close())
+		}
 	}
 	a := &arena{id: g.Segment, segment: s, emptySince: time.Now()}
 	if size <= s.Len()/2 {

@@ -21,6 +21,8 @@ type Request struct {
 	Deadline time.Time
 	// Dedicated means that the object gets its own segment, however small it is.
 	Dedicated bool
+	// TakesFile means that the writer accepts a fallback segment; see fallback.go.
+	TakesFile bool
 }
 
 // waiter is a request that could not be granted at once.
@@ -28,6 +30,9 @@ type waiter struct {
 	Request
 	client *session
 	own    time.Time // the request's original deadline
+
+	fallbackAt time.Time  // when it may next get a file
+	diskErr    *DiskError // why it has got no file, or nil
 }
 
 // RequestGrant requests a segment. The effect Granted or Refused answers it, at once or later, unless the session closes or withdraws
@@ -46,9 +51,9 @@ func (s *Store) RequestGrant(now time.Time, r Request) error {
 	if c.waiters[r.ID] != nil {
 		return protocolError(c.id, "request %d is already waiting", r.ID)
 	}
-	wt := &waiter{Request: r, client: c, own: r.Deadline}
+	wt := &waiter{Request: r, client: c, own: r.Deadline, fallbackAt: s.fallbackTime(now, &r)}
 	switch {
-	case r.Bytes > s.cfg.CapacityBytes || segment.RoundUp(r.Bytes) > s.cfg.CapacityBytes:
+	case s.tooLarge(&r) && !s.mayFallBack(wt):
 		s.refuse(wt, TooLarge)
 	case !r.Deadline.IsZero() && !now.Before(r.Deadline):
 		s.refuse(wt, TimedOut)
@@ -93,7 +98,8 @@ func (s *Store) Tick(now time.Time) {
 		s.admit()
 	}
 	s.endGrace(now)
-	if s.waiting > 0 && s.cfg.DiskBytes > 0 && s.diskRetry.IsZero() && s.spillFrom.IsZero() && len(s.spills) == 0 {
+	s.fallBack(now)
+	if s.waitsForMemory() && s.cfg.DiskBytes > 0 && s.diskRetry.IsZero() && s.spillFrom.IsZero() && len(s.spills) == 0 {
 		s.spillOldest() // the projected free space has not come back, because its writer is busy
 	}
 	s.collect(now)
@@ -111,6 +117,9 @@ func (s *Store) Next() time.Time {
 	if !s.spillFrom.IsZero() && s.spillFrom.Before(next) {
 		next = s.spillFrom
 	}
+	if wt := s.nextFallback(); wt != nil && wt.fallbackAt.Before(next) {
+		next = wt.fallbackAt
+	}
 	return next
 }
 
@@ -123,7 +132,7 @@ func (s *Store) Progress(now time.Time, running bool) {
 	switch {
 	case s.waiting == 0:
 		s.stuckSince = time.Time{}
-	case running || len(s.spills) > 0:
+	case running || len(s.spills) > 0 || s.newFile != nil:
 		s.stuckSince, s.earliest = time.Time{}, time.Time{}
 		for _, j := range s.turns {
 			for _, wt := range j.waiters {
@@ -207,8 +216,10 @@ func (s *Store) admit() {
 // grantWaiting grants requests for as long as the request whose turn it is fits.
 func (s *Store) grantWaiting() {
 	for len(s.turns) > 0 {
-		j := s.turns[0]
-		wt := j.waiters[0]
+		wt := s.turns[0].waiters[0]
+		if s.tooLarge(&wt.Request) {
+			return
+		}
 		length, ok := s.lengthFor(wt.Request)
 		if !ok && s.makeRoom(wt.Bytes) {
 			length, ok = s.lengthFor(wt.Request)
@@ -216,13 +227,23 @@ func (s *Store) grantWaiting() {
 		if !ok {
 			return
 		}
-		s.dequeue(wt)
-		if len(j.waiters) > 0 { // move the job to the back
-			copy(s.turns, s.turns[1:])
-			s.turns[len(s.turns)-1] = j
-		}
+		s.endTurn(wt)
 		s.grant(wt, length)
 	}
+}
+
+// endTurn dequeues the request whose turn it is, and moves its job to the back.
+func (s *Store) endTurn(wt *waiter) {
+	s.dequeue(wt)
+	if j := wt.client.job; len(j.waiters) > 0 {
+		copy(s.turns, s.turns[1:])
+		s.turns[len(s.turns)-1] = j
+	}
+}
+
+// waitsForMemory reports whether a request waits, and spilling could help the one whose turn it is.
+func (s *Store) waitsForMemory() bool {
+	return s.waiting > 0 && s.newFile == nil && !s.tooLarge(&s.turns[0].waiters[0].Request)
 }
 
 // lengthFor returns the length of the segment for a request, and whether it fits. A small object gets a shared segment if there is space

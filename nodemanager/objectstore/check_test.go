@@ -64,7 +64,7 @@ func (s *Store) checkSegments() error {
 			return fmt.Errorf("segment %d has neither writer nor objects", number)
 		case sg.owner != nil && sg.registered && len(sg.places) == 0 && s.waiting > 0 && !sg.giveBackHandled:
 			return fmt.Errorf("empty segment %d is kept while somebody waits", number)
-		case sg.memory > sg.length || sg.owner != nil && sg.memory < sg.length:
+		case sg.memory > sg.length || sg.owner != nil && !sg.fallback && sg.memory < sg.length:
 			return fmt.Errorf("segment %d of %d bytes is accounted with %d", number, sg.length, sg.memory)
 		case sg.owner != nil && (sg.owner.segments[number] != sg || s.sessions[sg.owner.id] != sg.owner):
 			return fmt.Errorf("segment %d is not its writer's", number)
@@ -100,6 +100,9 @@ func (s *Store) checkSegments() error {
 // checkDisk recounts what lies in files and what is on its way there, and the order of use.
 func (s *Store) checkDisk() error {
 	var disk, diskBytes uint64
+	if s.newFile != nil {
+		disk = s.newFile.length
+	}
 	for _, m := range s.spills {
 		disk += m.length
 		if !m.from.spilling {
@@ -127,7 +130,10 @@ func (s *Store) checkDisk() error {
 		}
 		if sg.file {
 			disk += sg.disk
-			if size != sg.disk || sg.memory != 0 || sg.owner != nil {
+			if sg.fallback {
+				size = sg.length
+			}
+			if size != sg.disk || sg.memory != 0 || sg.owner != nil && !sg.fallback {
 				return fmt.Errorf("file %d takes %d bytes for %d, and %d of memory", number, sg.disk, size, sg.memory)
 			}
 		}
@@ -155,6 +161,9 @@ func (s *Store) checkSessions() error {
 		members[c.job.id]++
 		var segmentBytes, live, held, pinned uint64
 		for _, sg := range c.segments {
+			if sg.fallback {
+				continue
+			}
 			segmentBytes += sg.length
 			for _, p := range sg.places {
 				live += p.end - p.offset

@@ -130,7 +130,7 @@ func size(n uint64) string {
 func (s *Store) fullError(wt *waiter, why Reason) *FullError {
 	e := &FullError{
 		Reason: why, Requested: wt.Bytes, CallSite: wt.CallSite,
-		Capacity: s.cfg.CapacityBytes, Used: s.used, Objects: s.totals.objectBytes, Disk: s.totals.diskBytes, DiskErr: s.diskErr,
+		Capacity: s.cfg.CapacityBytes, Used: s.used, Objects: s.totals.objectBytes, Disk: s.totals.diskBytes, DiskErr: cmp.Or(wt.diskErr, s.diskErr),
 	}
 	jobs := slices.SortedFunc(maps.Values(s.jobs), func(a, b *job) int {
 		return cmp.Or(cmp.Compare(b.segmentBytes, a.segmentBytes), bytes.Compare(a.id[:], b.id[:]))

@@ -116,16 +116,22 @@ func (s *Store) Seal(sid Session, oid id.Object, b segment.Block, m Meta) error 
 	if h == nil {
 		h, m.Holder = c, sid
 	}
-	h.heldBytes += b.Size
 	o := &object{id: oid, block: b, seg: sg, meta: m}
 	s.objects[oid] = o
 	sg.places = slices.Insert(sg.places, i, place{offset: b.Offset, end: b.End()})
 	sg.link(o)
 	s.markUsed(sg)
 	sg.giveBackHandled = false
+	s.totals.sealed++
+	if sg.file {
+		o.file = Intact // It has no checksum, because the node has never seen its bytes.
+		s.totals.diskBytes += b.Size
+		s.totals.spilled += b.Size
+		return nil
+	}
+	h.heldBytes += b.Size
 	sg.job.objectBytes += b.Size
 	c.liveBytes += b.Size
-	s.totals.sealed++
 	s.totals.objectBytes += b.Size
 	return nil
 }
@@ -268,12 +274,7 @@ func (s *Store) removeFromSegment(o *object) {
 	sg.places = slices.Delete(sg.places, i, i+1)
 	sg.unlink(o)
 	if sg.file {
-		s.totals.diskBytes -= o.block.Size
-		if len(sg.places) == 0 {
-			s.drop(sg)
-		} else {
-			s.punch(sg, o.block)
-		}
+		s.removeFromFile(sg, o.block)
 		return
 	}
 	sg.job.objectBytes -= o.block.Size

@@ -26,6 +26,7 @@ type seg struct {
 	older, newer *seg    // the store's LRU list
 	spilling     bool    // some of its objects are being written to disk
 	file         bool    // it is a spill file and uses none of the store's memory
+	fallback     bool    // it is a file that a client writes; see fallback.go
 	disk         uint64  // disk space of a spill file
 }
 
@@ -123,7 +124,7 @@ func (s *Store) drop(sg *seg) {
 	s.unlink(sg)
 	if sg.owner != nil {
 		delete(sg.owner.segments, sg.id)
-		sg.owner.segmentBytes -= sg.length
+		sg.owner.segmentBytes -= sg.memory
 	}
 	for _, reader := range slices.Sorted(maps.Keys(sg.readers)) {
 		delete(s.sessions[reader].reads, sg.id)

@@ -59,11 +59,11 @@ type pendingSpill struct {
 
 // spill starts spills while requests wait for space, and afterwards until the headroom is free.
 func (s *Store) spill() {
-	if s.cfg.DiskBytes == 0 || !s.diskRetry.IsZero() || !s.spillFrom.IsZero() || !s.recentPressure && s.waiting == 0 {
+	if s.cfg.DiskBytes == 0 || !s.diskRetry.IsZero() || !s.spillFrom.IsZero() || !s.recentPressure && !s.waitsForMemory() {
 		return
 	}
 	goal := s.cfg.CapacityBytes / headroomShare
-	if s.waiting > 0 {
+	if s.waitsForMemory() {
 		s.recentPressure = true
 		goal += segment.RoundUp(s.turns[0].waiters[0].Bytes)
 	}
@@ -113,7 +113,7 @@ func (s *Store) projectedFree() uint64 {
 	room := s.cfg.CapacityBytes - s.used
 	for _, sg := range s.segments {
 		if sg.owner != nil && sg.registered && len(sg.places) == 0 {
-			room += sg.length // its writer will give it back or reuse it
+			room += sg.memory // its writer will give it back or reuse it
 		}
 	}
 	for _, m := range s.spills {
@@ -162,7 +162,7 @@ func (s *Store) spillSegment(sg *seg) bool {
 		return false
 	}
 	if s.disk+m.length > s.cfg.DiskBytes {
-		s.diskErr = &DiskError{Full: true, Reason: "spilled values would exceed the limit of " + size(s.cfg.DiskBytes)}
+		s.diskErr = s.diskLimitError()
 		return false
 	}
 	s.lastSegment = number

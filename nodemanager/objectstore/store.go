@@ -128,7 +128,8 @@ func protocolError(s Session, format string, args ...any) error {
 type EffectKind uint8
 
 const (
-	// Granted: tell Session that its Request is granted. It may create Segment with Length bytes.
+	// Granted: tell Session that its Request is granted. It may create Segment with Length bytes. If Descriptor is set, that file is
+	// the segment, and is already registered.
 	Granted EffectKind = iota + 1
 	// Refused: tell Session that its Request is refused because of Err.
 	Refused
@@ -151,6 +152,8 @@ const (
 	Spill
 	// Punch: Blocks in the file of Descriptor are unused. Release their disk space.
 	Punch
+	// CreateFile: create a file of Length bytes on disk, then call FileCreated or FileFailed.
+	CreateFile
 )
 
 // Effect is an action that the caller must perform.
@@ -192,6 +195,8 @@ type Store struct {
 	recentPressure bool                     // a request waited recently
 	diskErr        *DiskError               // why the last spill failed, or nil
 	diskRetry      time.Time                // when spilling resumes after a failure; zero if it is not paused
+	newFile        *pendingFile             // the fallback segment that is being created, or nil
+	lastFallback   time.Time                // when the latest fallback segment was granted
 
 	cache       []cacheEntry // oldest first
 	cachedBytes uint64

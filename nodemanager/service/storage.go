@@ -83,6 +83,7 @@ func (sd *storeDriver) onFrame(s *session, kind mobulav1.FrameKind, payload []by
 			return nil
 		}
 		r := objectstore.Request{Session: sid, ID: m.GetId(), Bytes: m.GetBytes(), CallSite: s.callSite(m.GetCallSite())}
+		r.TakesFile = m.GetByNode() || m.GetTakesFile() && !s.noDescriptors
 		now := time.Now()
 		if m.GetTimeoutNs() > 0 {
 			r.Deadline = now.Add(time.Duration(m.GetTimeoutNs()))
@@ -333,7 +334,7 @@ func (sd *storeDriver) applyEffect(e objectstore.Effect) {
 		if s.job != nil {
 			s.job.budget.progress.countGrant()
 		}
-		sd.sendGrant(s, sd.grant(s, e))
+		sd.grant(s, e)
 	case objectstore.Refused:
 		sd.loop.send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, &mobulav1.Grant{Id: e.Request, Error: &mobulav1.ErrorValue{
 			Kind: fullKind(e.Err), Message: e.Err.Error(), CallSite: e.Err.CallSite,
@@ -354,6 +355,8 @@ func (sd *storeDriver) applyEffect(e objectstore.Effect) {
 		}
 	case objectstore.Spill:
 		sd.spill(e)
+	case objectstore.CreateFile:
+		sd.createFile(e.Length)
 	case objectstore.Punch:
 		sd.punch(e)
 	case objectstore.Collect:

@@ -2,6 +2,7 @@ package service
 
 import (
 	"fmt"
+	"os"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/descriptor"
@@ -44,40 +45,59 @@ func (l *nodeSegments) markSealed(number uint32) { l.segments[number] = segment.
 // remove reverses add.
 func (l *nodeSegments) remove(number uint32) { delete(l.segments, number) }
 
-// grant returns the frame that grants a request for room. It creates the segment if the client has asked for that.
-func (sd *storeDriver) grant(s *session, e objectstore.Effect) *mobulav1.Grant {
-	g := &mobulav1.Grant{Id: e.Request, Bytes: e.Length, Segment: e.Segment}
+// grant tells a session that its request for room is granted. It creates the segment if the client has asked for that.
+func (sd *storeDriver) grant(s *session, e objectstore.Effect) {
+	g := &mobulav1.Grant{Id: e.Request, Bytes: e.Length, Segment: e.Segment, File: e.Descriptor != nil}
 	if !s.nodeSegments.asked[e.Request] {
-		return g
+		var f *os.File
+		if g.GetFile() {
+			f = fileOf(e.Descriptor)
+		}
+		sd.sendGrant(s, g, f)
+		return
 	}
 	s.nodeSegments.forgetRequest(e.Request)
-	l, err := segment.AllocateForWriter(fmt.Sprintf("mobula-%d", e.Segment), e.Length)
-	if err == nil {
-		// The store keeps the file open until the client has sealed the segment or given it back.
-		if g.NodeFd, err = descriptor.Publish(l.File()); err == nil {
-			err = sd.store.Register(objectstore.Session(s.id), e.Segment, e.Length, l.File())
-		}
-		if err != nil {
-			_ = l.File().Close() // Nothing was written.
-		}
+	l, err := sd.nodeSegment(s, e)
+	if err == nil { // The store keeps the file open until the client has sealed the segment or given it back.
+		g.NodeFd, err = descriptor.Publish(l.File())
 	}
 	if err != nil {
 		sd.afterwards = append(sd.afterwards, func() { sd.returnNodeSegment(s, e.Segment) })
-		return &mobulav1.Grant{Id: e.Request, Error: &mobulav1.ErrorValue{
+		sd.sendGrant(s, &mobulav1.Grant{Id: e.Request, Error: &mobulav1.ErrorValue{
 			Kind: mobulav1.ErrorKind_ERROR_KIND_STORE_FULL, Message: err.Error(), Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
-		}}
+		}}, nil)
+		return
 	}
 	s.nodeSegments.add(e.Segment, l)
-	return g
+	if platform.Linux || s.noDescriptors {
+		sd.sendGrant(s, g, nil)
+		return
+	}
+	sd.sendGrant(s, g, l.File())
 }
 
-// sendGrant sends a grant. A portable node adds the descriptor of a segment that it has created.
-func (sd *storeDriver) sendGrant(s *session, g *mobulav1.Grant) {
-	if platform.Linux || s.noDescriptors || g.GetNodeFd() == 0 {
+// nodeSegment creates and registers a granted segment, unless the store has granted a file.
+func (sd *storeDriver) nodeSegment(s *session, e objectstore.Effect) (segment.NodeAllocated, error) {
+	if e.Descriptor != nil {
+		return segment.OnDisk(fileOf(e.Descriptor), e.Length), nil
+	}
+	l, err := segment.AllocateForWriter(fmt.Sprintf("mobula-%d", e.Segment), e.Length)
+	if err != nil {
+		return l, err
+	}
+	if err = sd.store.Register(objectstore.Session(s.id), e.Segment, e.Length, l.File()); err != nil {
+		_ = l.File().Close() // Nothing was written.
+	}
+	return l, err
+}
+
+// sendGrant sends a grant. Unless f is nil, it adds a copy of that descriptor.
+func (sd *storeDriver) sendGrant(s *session, g *mobulav1.Grant, f *os.File) {
+	if f == nil {
 		sd.loop.send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, g)
 		return
 	}
-	f, err := wire.Dup(s.nodeSegments.segments[g.GetSegment()].File())
+	f, err := wire.Dup(f)
 	if err != nil {
 		s.conn.Fail(err)
 	} else if s.conn.SendFile(mobulav1.FrameKind_FRAME_KIND_GRANT, g, f) == nil { // The session's reader notices a failure.

@@ -47,13 +47,7 @@ func (sd *storeDriver) spill(e objectstore.Effect) {
 				sd.store.Spilled(e.Segment, f, sums)
 				return
 			}
-			sd.log.Warn("values cannot be spilled to disk", "error", err)
-			if errors.Is(err, spill.ErrFull) {
-				sd.problems.report(&mobulav1.NodeProblem{
-					Kind: mobulav1.EventKind_EVENT_KIND_DISK_FULL, Message: fmt.Sprintf("has a full disk, and cannot spill objects: %v.", err),
-				})
-			}
-			sd.store.SpillFailed(time.Now(), e.Segment, &objectstore.DiskError{Full: errors.Is(err, spill.ErrFull), Reason: err.Error()})
+			sd.store.SpillFailed(time.Now(), e.Segment, sd.diskError(err))
 		})
 		if f != nil {
 			sd.disk.StartWriteback(f)

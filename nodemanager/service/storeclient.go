@@ -31,6 +31,7 @@ type storeClient struct {
 // granted is the store's answer to a request for space.
 type granted struct {
 	grant segment.Grant
+	file  *os.File // set if the segment is on disk; the store keeps it open until the segment is given back
 	err   *objectstore.FullError
 }
 
@@ -60,7 +61,7 @@ func (p *storeClient) Grant(ctx context.Context, size uint64) (segment.Grant, er
 		number = p.last
 		p.requests[number] = answer
 		now := time.Now()
-		r := objectstore.Request{Session: p.session, ID: number, Bytes: size}
+		r := objectstore.Request{Session: p.session, ID: number, Bytes: size, TakesFile: true}
 		if deadline, ok := ctx.Deadline(); ok {
 			r.Deadline = deadline
 		}
@@ -71,7 +72,7 @@ func (p *storeClient) Grant(ctx context.Context, size uint64) (segment.Grant, er
 	}
 	select {
 	case g := <-answer:
-		return g.result()
+		return p.result(g)
 	case <-ctx.Done():
 	}
 	p.loop.locked(func() {
@@ -82,17 +83,22 @@ func (p *storeClient) Grant(ctx context.Context, size uint64) (segment.Grant, er
 	})
 	select {
 	case g := <-answer:
-		return g.result()
+		return p.result(g)
 	default:
 		return segment.Grant{}, context.Cause(ctx)
 	}
 }
 
-func (g granted) result() (segment.Grant, error) {
+func (p *storeClient) result(g granted) (_ segment.Grant, err error) {
 	if g.err != nil {
 		return segment.Grant{}, g.err
 	}
-	return g.grant, nil
+	if g.file != nil {
+		if g.grant.File, err = wire.Dup(g.file); err != nil {
+			p.GiveBack(g.grant.Segment)
+		}
+	}
+	return g.grant, err
 }
 
 // Announce implements segment.Granter.
@@ -126,7 +132,11 @@ func (p *storeClient) effect(e objectstore.Effect) bool {
 	case objectstore.Granted, objectstore.Refused:
 		if answer := p.requests[e.Request]; answer != nil {
 			delete(p.requests, e.Request)
-			answer <- granted{grant: segment.Grant{Segment: e.Segment, Length: e.Length}, err: e.Err}
+			g := granted{grant: segment.Grant{Segment: e.Segment, Length: e.Length}, err: e.Err}
+			if e.Descriptor != nil {
+				g.file = fileOf(e.Descriptor)
+			}
+			answer <- g
 		}
 	case objectstore.Freed:
 		p.loop.goBackground(func() { p.free(e.Blocks, e.GiveBack) })

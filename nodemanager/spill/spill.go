@@ -74,6 +74,15 @@ func (d *Dir) Write(source io.ReaderAt, length uint64, parts []Part) (*File, []u
 	return nil, nil, errors.Join(fmt.Errorf("spill values to %s: %w", d.path, wrapFull(err)), f.Close())
 }
 
+// Create returns an empty file of the given length that a client may write. The error wraps ErrFull if the disk has too little space.
+func (d *Dir) Create(length uint64) (*os.File, error) {
+	f, err := d.create(length)
+	if err != nil {
+		return nil, fmt.Errorf("create a file for values in %s: %w", d.path, err)
+	}
+	return f, nil
+}
+
 // StartWriteback starts writing a file to disk, so that the kernel can soon drop it from the page cache. It blocks while the disk is
 // busy, so nothing may wait for it. A concurrent call returns at once and leaves its file for the kernel to write later.
 func (d *Dir) StartWriteback(f *File) {

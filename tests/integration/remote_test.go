@@ -27,7 +27,7 @@ func up(t *testing.T) *cutproxy.Proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
-	node := fixture.NewNode(t, program, "up", "--dashboard-port=0", "--cpus=2")
+	node := fixture.NewNode(t, program, "up", "--dashboard-port=0", "--cpus=2", "--spill-bytes=64MiB")
 	home := filepath.Dir(node.Dir)
 	node.Host = ""
 	node.Env = []string{"XDG_STATE_HOME=" + home, "XDG_RUNTIME_DIR=" + home, "TMPDIR=" + home, "RAY_AUTH_TOKEN=", "OTEL_SECRET=of the node"}

@@ -48,7 +48,7 @@ before(async () => {
     npm_config_offline: "true",
     npm_config_cache: join(home, "cache"),
   });
-  gateway = await startGateway(home, ["--cpus", "1", "--store-bytes", String(64 << 20)]);
+  gateway = await startGateway(home, ["--cpus", "1", "--store-bytes", String(64 << 20), "--spill-bytes", String(64 << 20)]);
   process.env.RAY_AUTH_TOKEN = gateway.token;
   process.env.TMPDIR = home; // A relay that is killed leaves its directory behind.
   process.chdir(home);

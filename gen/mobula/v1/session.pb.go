@@ -2712,7 +2712,9 @@ type Vacancy struct {
 	// The work that starts before the template's tasks on the sender, for display; empty if there is none.
 	Ahead string `protobuf:"bytes,14,opt,name=ahead,proto3" json:"ahead,omitempty"`
 	// With DRAINING_LAST: how often the sender has entered that phase. DRAINING_QUIET repeats the number.
-	DrainRound    uint32 `protobuf:"varint,15,opt,name=drain_round,json=drainRound,proto3" json:"drain_round,omitempty"`
+	DrainRound uint32 `protobuf:"varint,15,opt,name=drain_round,json=drainRound,proto3" json:"drain_round,omitempty"`
+	// With `asks`: the actors have found no other bundle, so they may use one that has resources which they do not need.
+	AnyBundle     bool `protobuf:"varint,16,opt,name=any_bundle,json=anyBundle,proto3" json:"any_bundle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2851,6 +2853,13 @@ func (x *Vacancy) GetDrainRound() uint32 {
 		return x.DrainRound
 	}
 	return 0
+}
+
+func (x *Vacancy) GetAnyBundle() bool {
+	if x != nil {
+		return x.AnyBundle
+	}
+	return false
 }
 
 // Location is a message about the copies of a stored value. A node's upstream is the peer at which it holds the object.
@@ -5242,7 +5251,9 @@ type GrantRequest struct {
 	Withdraw bool `protobuf:"varint,5,opt,name=withdraw,proto3" json:"withdraw,omitempty"`
 	// Whether the node creates the segment, for a client that cannot create one. The segment has only this object, and is
 	// sealed once the client names its location.
-	ByNode        bool `protobuf:"varint,6,opt,name=by_node,json=byNode,proto3" json:"by_node,omitempty"`
+	ByNode bool `protobuf:"varint,6,opt,name=by_node,json=byNode,proto3" json:"by_node,omitempty"`
+	// Whether the client can write to a file on disk instead, if the store has no memory. `by_node` implies it.
+	TakesFile     bool `protobuf:"varint,7,opt,name=takes_file,json=takesFile,proto3" json:"takes_file,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5319,6 +5330,13 @@ func (x *GrantRequest) GetByNode() bool {
 	return false
 }
 
+func (x *GrantRequest) GetTakesFile() bool {
+	if x != nil {
+		return x.TakesFile
+	}
+	return false
+}
+
 // Grant answers a GrantRequest.
 type Grant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5331,7 +5349,10 @@ type Grant struct {
 	// The reason, if the request was refused.
 	Error *ErrorValue `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	// The segment's file descriptor number in the node's process, if the node has created the segment.
-	NodeFd        uint32 `protobuf:"varint,5,opt,name=node_fd,json=nodeFd,proto3" json:"node_fd,omitempty"`
+	NodeFd uint32 `protobuf:"varint,5,opt,name=node_fd,json=nodeFd,proto3" json:"node_fd,omitempty"`
+	// Whether the segment is a file on disk that the node has created. Unless the request had `by_node`, its descriptor is
+	// beside this frame, and the client maps the file and does not announce it.
+	File          bool `protobuf:"varint,6,opt,name=file,proto3" json:"file,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5399,6 +5420,13 @@ func (x *Grant) GetNodeFd() uint32 {
 		return x.NodeFd
 	}
 	return 0
+}
+
+func (x *Grant) GetFile() bool {
+	if x != nil {
+		return x.File
+	}
+	return false
 }
 
 // Freed tells a writer that objects in its segments are gone and their space may be used again.
@@ -6799,7 +6827,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1d\n" +
 	"\n" +
 	"item_bytes\x18\x04 \x01(\x04R\titemBytes\x12 \n" +
-	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\xf2\x03\n" +
+	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\x91\x04\n" +
 	"\aVacancy\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\rR\btemplate\x12\x14\n" +
 	"\x05tasks\x18\x02 \x01(\rR\x05tasks\x12\x12\n" +
@@ -6819,7 +6847,9 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0fstandby_wait_ns\x18\r \x01(\x03R\rstandbyWaitNs\x12\x14\n" +
 	"\x05ahead\x18\x0e \x01(\tR\x05ahead\x12\x1f\n" +
 	"\vdrain_round\x18\x0f \x01(\rR\n" +
-	"drainRound\"\xf9\x02\n" +
+	"drainRound\x12\x1d\n" +
+	"\n" +
+	"any_bundle\x18\x10 \x01(\bR\tanyBundle\"\xf9\x02\n" +
 	"\bLocation\x12&\n" +
 	"\x02op\x18\x01 \x01(\x0e2\x16.mobula.v1.Location.OpR\x02op\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x14\n" +
@@ -7056,7 +7086,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\asegment\x18\x01 \x01(\rR\asegment\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x12\n" +
 	"\x04file\x18\x03 \x01(\bR\x04file\x12\x17\n" +
-	"\anode_fd\x18\x04 \x01(\rR\x06nodeFd\"\xa5\x01\n" +
+	"\anode_fd\x18\x04 \x01(\rR\x06nodeFd\"\xc4\x01\n" +
 	"\fGrantRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1b\n" +
@@ -7064,13 +7094,16 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ns\x18\x04 \x01(\x03R\ttimeoutNs\x12\x1a\n" +
 	"\bwithdraw\x18\x05 \x01(\bR\bwithdraw\x12\x17\n" +
-	"\aby_node\x18\x06 \x01(\bR\x06byNode\"\x8d\x01\n" +
+	"\aby_node\x18\x06 \x01(\bR\x06byNode\x12\x1d\n" +
+	"\n" +
+	"takes_file\x18\a \x01(\bR\ttakesFile\"\xa1\x01\n" +
 	"\x05Grant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x18\n" +
 	"\asegment\x18\x03 \x01(\rR\asegment\x12+\n" +
 	"\x05error\x18\x04 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\x12\x17\n" +
-	"\anode_fd\x18\x05 \x01(\rR\x06nodeFd\"N\n" +
+	"\anode_fd\x18\x05 \x01(\rR\x06nodeFd\x12\x12\n" +
+	"\x04file\x18\x06 \x01(\bR\x04file\"N\n" +
 	"\x05Freed\x12(\n" +
 	"\x06blocks\x18\x01 \x03(\v2\x10.mobula.v1.BlockR\x06blocks\x12\x1b\n" +
 	"\tgive_back\x18\x02 \x01(\bR\bgiveBack\"&\n" +

@@ -1666,6 +1666,18 @@ func (m *Vacancy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.AnyBundle {
+		i--
+		if m.AnyBundle {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x80
+	}
 	if m.DrainRound != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DrainRound))
 		i--
@@ -4044,6 +4056,16 @@ func (m *GrantRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.TakesFile {
+		i--
+		if m.TakesFile {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.ByNode {
 		i--
 		if m.ByNode {
@@ -4116,6 +4138,16 @@ func (m *Grant) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.File {
+		i--
+		if m.File {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x30
 	}
 	if m.NodeFd != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NodeFd))
@@ -5905,6 +5937,9 @@ func (m *Vacancy) SizeVT() (n int) {
 	if m.DrainRound != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.DrainRound))
 	}
+	if m.AnyBundle {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -6909,6 +6944,9 @@ func (m *GrantRequest) SizeVT() (n int) {
 	if m.ByNode {
 		n += 2
 	}
+	if m.TakesFile {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -6934,6 +6972,9 @@ func (m *Grant) SizeVT() (n int) {
 	}
 	if m.NodeFd != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.NodeFd))
+	}
+	if m.File {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -11902,6 +11943,26 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 16:
+			if wireType != 0 {
+				return wireTypeError(wireType, "AnyBundle")
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.AnyBundle = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -17870,6 +17931,26 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.ByNode = bool(v != 0)
+		case 7:
+			if wireType != 0 {
+				return wireTypeError(wireType, "TakesFile")
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.TakesFile = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -18033,6 +18114,26 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 6:
+			if wireType != 0 {
+				return wireTypeError(wireType, "File")
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.File = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -781,7 +781,10 @@ type Template struct {
 	OnlyListedImports bool `protobuf:"varint,15,opt,name=only_listed_imports,json=onlyListedImports,proto3" json:"only_listed_imports,omitempty"`
 	// For an actor with a name: a digest of its code, as "METHOD:DIGEST". If get_if_exists finds an actor whose digest
 	// differs although the same method has computed it, the caller is warned. It is empty if the digest is not known.
-	CodeDigest    string `protobuf:"bytes,30,opt,name=code_digest,json=codeDigest,proto3" json:"code_digest,omitempty"`
+	CodeDigest string `protobuf:"bytes,30,opt,name=code_digest,json=codeDigest,proto3" json:"code_digest,omitempty"`
+	// With `options.streaming`: whether the stream has no reader, because its result has the refs of all items. The node
+	// holds the items until the task has finished, and does not tell the submitter about them.
+	CollectsItems bool `protobuf:"varint,31,opt,name=collects_items,json=collectsItems,proto3" json:"collects_items,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -926,6 +929,13 @@ func (x *Template) GetCodeDigest() string {
 		return x.CodeDigest
 	}
 	return ""
+}
+
+func (x *Template) GetCollectsItems() bool {
+	if x != nil {
+		return x.CollectsItems
+	}
+	return false
 }
 
 // RefArg is an argument that is a ref: the node waits for it and the worker gets its value.
@@ -1325,7 +1335,7 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\x11_max_task_retriesB\x14\n" +
 	"\x12_max_pending_callsB\v\n" +
 	"\t_priorityB\x11\n" +
-	"\x0f_retry_delay_ns\"\x98\x04\n" +
+	"\x0f_retry_delay_ns\"\xbf\x04\n" +
 	"\bTemplate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.mobula.v1.TemplateKindR\x04kind\x12\x12\n" +
@@ -1349,7 +1359,8 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\aimports\x18\x0e \x03(\tR\aimports\x12.\n" +
 	"\x13only_listed_imports\x18\x0f \x01(\bR\x11onlyListedImports\x12\x1f\n" +
 	"\vcode_digest\x18\x1e \x01(\tR\n" +
-	"codeDigest\"a\n" +
+	"codeDigest\x12%\n" +
+	"\x0ecollects_items\x18\x1f \x01(\bR\rcollectsItems\"a\n" +
 	"\x06RefArg\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\rR\bposition\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x1e\n" +

@@ -733,6 +733,18 @@ func (m *Template) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.CollectsItems {
+		i--
+		if m.CollectsItems {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xf8
+	}
 	if len(m.CodeDigest) > 0 {
 		i -= len(m.CodeDigest)
 		copy(dAtA[i:], m.CodeDigest)
@@ -1307,6 +1319,9 @@ func (m *Template) SizeVT() (n int) {
 	l = len(m.CodeDigest)
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.CollectsItems {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3933,6 +3948,26 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 			}
 			m.CodeDigest = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 31:
+			if wireType != 0 {
+				return wireTypeError(wireType, "CollectsItems")
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.CollectsItems = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

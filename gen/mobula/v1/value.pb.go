@@ -474,6 +474,7 @@ type Value struct {
 	// Inline buffers, in the order in which the metadata numbers them.
 	Buffers [][]byte `protobuf:"bytes,3,rep,name=buffers,proto3" json:"buffers,omitempty"`
 	// The ids of all refs inside the value, 20 bytes each, concatenated, in the order in which the metadata numbers them.
+	// A stored value with more than 50,000 refs has one id of zeros here instead, and only its stored layout lists them.
 	Refs []byte `protobuf:"bytes,4,opt,name=refs,proto3" json:"refs,omitempty"`
 	// The value's location if it is not inline: the stored layout of docs/internals/values.md.
 	Block *Block `protobuf:"bytes,5,opt,name=block,proto3" json:"block,omitempty"`

@@ -18,7 +18,7 @@ STORE = 64 << 20
 
 @pytest.fixture(scope="module", autouse=True)
 def node(binary: str) -> Iterator[None]:
-    mobula.init(num_cpus=1, object_store_memory=STORE)
+    mobula.init(num_cpus=1, object_store_memory=STORE, _system_config={"automatic_object_spilling_enabled": False})
     yield
     mobula.shutdown()
 

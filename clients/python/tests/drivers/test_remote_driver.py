@@ -24,7 +24,7 @@ from mobula import _values
 from mobula._session import opening
 from mobula._session.process import process
 from mobula._session.store import layout
-from mobula.exceptions import GetTimeoutError, ObjectStoreFullError, RayError
+from mobula.exceptions import GetTimeoutError, RayError
 
 MIB = 1 << 20
 
@@ -131,14 +131,13 @@ def test_a_program_for_ray_connects_and_its_workers_lack_the_modules_that_it_did
     assert run(tmp_path, program, "-m", "mobula.ray", RAY_ADDRESS=address.replace("mobula", "ray")) == "('mobula', None)\n1\n1\n1\n"
 
 
-def test_large_values_pass_through_a_small_store_and_one_that_cannot_fit_is_refused(address: str) -> None:
+def test_large_values_pass_through_a_small_store_and_its_disk(address: str) -> None:
     with mobula.init(address):
         refs = [mobula.put(numpy.full(6 * MIB, i, "uint8")) for i in range(3)]
         assert [int(array[-1]) for array in mobula.get([*refs, refs[0]])] == [0, 1, 2, 0]
         refs += [mobula.put(numpy.full(6 * MIB, i, "uint8")) for i in range(3, 7)]  # The node must spill what this driver has pinned.
         assert [int(mobula.get(ref)[-1]) for ref in refs] == list(range(7))
-        with pytest.raises(ObjectStoreFullError):
-            mobula.put(bytes(40 * MIB))
+        assert mobula.get(mobula.put(bytes(40 * MIB))) == bytes(40 * MIB)
         inner = mobula.get(mobula.put([bytes(MIB), mobula.put("inside")]))[1]
         assert mobula.get(inner) == "inside"
         assert mobula.put(bytes(MIB)).future().result(SECONDS) == bytes(MIB)

@@ -95,6 +95,17 @@ def test_what_was_read_is_read_again_after_it_has_moved():
         del others
 
 
+def test_values_go_straight_to_disk_while_arrays_in_use_fill_the_store():
+    kept = [mobula.get(mobula.put(numbered(i))) for i in range(10)]
+    kept += mobula.get([make.remote(i) for i in range(10, 13)])
+    assert [int(array[-1]) for array in kept] == list(range(13))
+
+
+def test_a_value_that_is_larger_than_the_store_goes_to_disk():
+    large = mobula.put(np.arange(STORE // 8 + 1))
+    assert mobula.get(ends.remote(large, mobula.remote(lambda a: a + 1).remote(large))) == (0, STORE // 8 + 1)
+
+
 def test_without_a_place_on_disk_a_full_store_is_an_error_that_says_who_holds_what():
     mobula.shutdown()
     mobula.init(num_cpus=1, object_store_memory=STORE, _system_config={"automatic_object_spilling_enabled": False})

@@ -226,8 +226,8 @@ def test_space_that_is_freed_while_waiting_for_a_grant_is_taken_and_the_request_
 
 
 def test_a_value_with_too_many_refs_is_refused_before_room_is_asked_for(node, session):
-    with pytest.raises(ValueError, match="50,001 refs cannot"):
-        session.put(packed(b"m" * 200_000, refs=(b"r" * 20,) * 50_001))
+    with pytest.raises(ValueError, match="1,048,577 refs cannot"):
+        session.put(packed(b"m" * 200_000, refs=(b"r" * 20,) * 1_048_577))
     assert not session.payloads.shared()._asking
 
 

@@ -119,7 +119,7 @@ func (r *Remote) Upload(ctx context.Context, parts net.Buffers) (*mobulav1.Block
 		if g == nil {
 			return nil, r.failure(ctx, "upload", io.ErrUnexpectedEOF)
 		}
-		if _, err := granted(ctx, g); err != nil {
+		if _, err := granted(ctx, grant{Grant: g}); err != nil {
 			return nil, err
 		}
 		block.Segment = g.GetSegment()

@@ -24,7 +24,7 @@ type store struct {
 	mapper *segment.Mapper
 
 	// Guarded by the session's mu.
-	requests map[uint64]chan *mobulav1.Grant
+	requests map[uint64]chan grant
 	nextID   uint64
 
 	pace  uint64 // bytes of stored values that trigger a garbage collection; 0 until memory has been short
@@ -37,9 +37,15 @@ type store struct {
 	collectAfter atomic.Int64 // Unix nanoseconds; until then, garbage is collected only when the node asks
 }
 
+// grant is the node's answer to a request for room.
+type grant struct {
+	*mobulav1.Grant
+	file *os.File // the segment, if it is on disk
+}
+
 func (st *store) init(s *Session) {
 	st.s = s
-	st.requests, st.places = make(map[uint64]chan *mobulav1.Grant), make(map[id.Object]*place)
+	st.requests, st.places = make(map[uint64]chan grant), make(map[id.Object]*place)
 	st.mapper = segment.NewMapper()
 	st.writer = segment.NewWriter(segment.WriterConfig{}, st)
 }
@@ -54,7 +60,7 @@ func (st *store) close() {
 func (st *store) failLocked() {
 	for id, ch := range st.requests {
 		delete(st.requests, id)
-		ch <- &mobulav1.Grant{Id: id, Error: st.s.lostError()}
+		ch <- grant{Grant: &mobulav1.Grant{Id: id, Error: st.s.lostError()}}
 	}
 }
 
@@ -78,8 +84,8 @@ func (e *GrantError) Unwrap() error { return e.Cause }
 // Grant implements segment.Granter.
 func (st *store) Grant(ctx context.Context, size uint64) (segment.Grant, error) {
 	s := st.s
-	ch := make(chan *mobulav1.Grant, 1)
-	m := &mobulav1.GrantRequest{Bytes: size}
+	ch := make(chan grant, 1)
+	m := &mobulav1.GrantRequest{Bytes: size, TakesFile: true}
 	if deadline, ok := ctx.Deadline(); ok {
 		m.TimeoutNs = max(1, int64(time.Until(deadline)))
 	}
@@ -115,9 +121,9 @@ func (st *store) Grant(ctx context.Context, size uint64) (segment.Grant, error) 
 	return segment.Grant{}, cause.Of(ctx)
 }
 
-func granted(ctx context.Context, g *mobulav1.Grant) (segment.Grant, error) {
+func granted(ctx context.Context, g grant) (segment.Grant, error) {
 	if g.GetError() == nil {
-		return segment.Grant{Segment: g.GetSegment(), Length: g.GetBytes()}, nil
+		return segment.Grant{Segment: g.GetSegment(), Length: g.GetBytes(), File: g.file}, nil
 	}
 	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
 		<-ctx.Done() // this returns soon: the node's clock was ahead of the context's timer
@@ -126,7 +132,7 @@ func granted(ctx context.Context, g *mobulav1.Grant) (segment.Grant, error) {
 }
 
 // withdraw cancels a request. If the node has granted it meanwhile, the grant is returned.
-func (st *store) withdraw(id uint64, ch chan *mobulav1.Grant) {
+func (st *store) withdraw(id uint64, ch chan grant) {
 	s := st.s
 	s.mu.Lock()
 	_, open := st.requests[id]
@@ -138,10 +144,18 @@ func (st *store) withdraw(id uint64, ch chan *mobulav1.Grant) {
 	s.conn.Kick()
 	select {
 	case g := <-ch:
-		if g.GetError() == nil {
-			st.GiveBack(g.GetSegment())
-		}
+		st.giveBackUnused(g)
 	default:
+	}
+}
+
+// giveBackUnused returns the segment of a request that was withdrawn.
+func (st *store) giveBackUnused(g grant) {
+	if g.file != nil {
+		_ = g.file.Close() // Nothing was written.
+	}
+	if g.GetError() == nil {
+		st.GiveBack(g.GetSegment())
 	}
 }
 
@@ -165,17 +179,19 @@ func (st *store) GiveBack(id uint32) {
 func (st *store) frameLocked(kind mobulav1.FrameKind, payload []byte) error {
 	switch kind {
 	case mobulav1.FrameKind_FRAME_KIND_GRANT:
-		g := new(mobulav1.Grant)
-		if err := g.UnmarshalVT(payload); err != nil {
+		g := grant{Grant: new(mobulav1.Grant)}
+		err := g.UnmarshalVT(payload)
+		if err == nil && g.GetFile() {
+			g.file, err = st.s.conn.TakeFile()
+		}
+		if err != nil {
 			return err
 		}
-		ch := st.requests[g.GetId()]
-		delete(st.requests, g.GetId())
-		switch {
-		case ch != nil:
+		if ch := st.requests[g.GetId()]; ch != nil {
+			delete(st.requests, g.GetId())
 			ch <- g
-		case g.GetError() == nil: // withdrawn meanwhile
-			st.GiveBack(g.GetSegment())
+		} else {
+			st.giveBackUnused(g)
 		}
 		return nil
 	case mobulav1.FrameKind_FRAME_KIND_SEGMENT:

@@ -482,7 +482,7 @@ class Credit(_message.Message):
     def __init__(self, acked: _Optional[int] = ..., bytes: _Optional[int] = ..., count: _Optional[int] = ..., item_bytes: _Optional[int] = ..., overflowing: bool = ...) -> None: ...
 
 class Vacancy(_message.Message):
-    __slots__ = ("template", "tasks", "asks", "draining", "refusal", "concurrent", "overdue", "recall", "use_own_bundles", "asked_ns", "round_trip_ns", "standby_limit", "standby_wait_ns", "ahead", "drain_round")
+    __slots__ = ("template", "tasks", "asks", "draining", "refusal", "concurrent", "overdue", "recall", "use_own_bundles", "asked_ns", "round_trip_ns", "standby_limit", "standby_wait_ns", "ahead", "drain_round", "any_bundle")
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     ASKS_FIELD_NUMBER: _ClassVar[int]
@@ -498,6 +498,7 @@ class Vacancy(_message.Message):
     STANDBY_WAIT_NS_FIELD_NUMBER: _ClassVar[int]
     AHEAD_FIELD_NUMBER: _ClassVar[int]
     DRAIN_ROUND_FIELD_NUMBER: _ClassVar[int]
+    ANY_BUNDLE_FIELD_NUMBER: _ClassVar[int]
     template: int
     tasks: int
     asks: bool
@@ -513,7 +514,8 @@ class Vacancy(_message.Message):
     standby_wait_ns: int
     ahead: str
     drain_round: int
-    def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: bool = ..., draining: _Optional[_Union[Draining, str]] = ..., refusal: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., concurrent: _Optional[int] = ..., overdue: bool = ..., recall: bool = ..., use_own_bundles: bool = ..., asked_ns: _Optional[int] = ..., round_trip_ns: _Optional[int] = ..., standby_limit: _Optional[int] = ..., standby_wait_ns: _Optional[int] = ..., ahead: _Optional[str] = ..., drain_round: _Optional[int] = ...) -> None: ...
+    any_bundle: bool
+    def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: bool = ..., draining: _Optional[_Union[Draining, str]] = ..., refusal: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., concurrent: _Optional[int] = ..., overdue: bool = ..., recall: bool = ..., use_own_bundles: bool = ..., asked_ns: _Optional[int] = ..., round_trip_ns: _Optional[int] = ..., standby_limit: _Optional[int] = ..., standby_wait_ns: _Optional[int] = ..., ahead: _Optional[str] = ..., drain_round: _Optional[int] = ..., any_bundle: bool = ...) -> None: ...
 
 class Location(_message.Message):
     __slots__ = ("op", "object_id", "stamp", "number", "node_id", "address", "avoid", "receiving", "value")
@@ -1001,34 +1003,38 @@ class Segment(_message.Message):
     def __init__(self, segment: _Optional[int] = ..., size: _Optional[int] = ..., file: bool = ..., node_fd: _Optional[int] = ...) -> None: ...
 
 class GrantRequest(_message.Message):
-    __slots__ = ("id", "bytes", "call_site", "timeout_ns", "withdraw", "by_node")
+    __slots__ = ("id", "bytes", "call_site", "timeout_ns", "withdraw", "by_node", "takes_file")
     ID_FIELD_NUMBER: _ClassVar[int]
     BYTES_FIELD_NUMBER: _ClassVar[int]
     CALL_SITE_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_NS_FIELD_NUMBER: _ClassVar[int]
     WITHDRAW_FIELD_NUMBER: _ClassVar[int]
     BY_NODE_FIELD_NUMBER: _ClassVar[int]
+    TAKES_FILE_FIELD_NUMBER: _ClassVar[int]
     id: int
     bytes: int
     call_site: int
     timeout_ns: int
     withdraw: bool
     by_node: bool
-    def __init__(self, id: _Optional[int] = ..., bytes: _Optional[int] = ..., call_site: _Optional[int] = ..., timeout_ns: _Optional[int] = ..., withdraw: bool = ..., by_node: bool = ...) -> None: ...
+    takes_file: bool
+    def __init__(self, id: _Optional[int] = ..., bytes: _Optional[int] = ..., call_site: _Optional[int] = ..., timeout_ns: _Optional[int] = ..., withdraw: bool = ..., by_node: bool = ..., takes_file: bool = ...) -> None: ...
 
 class Grant(_message.Message):
-    __slots__ = ("id", "bytes", "segment", "error", "node_fd")
+    __slots__ = ("id", "bytes", "segment", "error", "node_fd", "file")
     ID_FIELD_NUMBER: _ClassVar[int]
     BYTES_FIELD_NUMBER: _ClassVar[int]
     SEGMENT_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     NODE_FD_FIELD_NUMBER: _ClassVar[int]
+    FILE_FIELD_NUMBER: _ClassVar[int]
     id: int
     bytes: int
     segment: int
     error: _value_pb2.ErrorValue
     node_fd: int
-    def __init__(self, id: _Optional[int] = ..., bytes: _Optional[int] = ..., segment: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., node_fd: _Optional[int] = ...) -> None: ...
+    file: bool
+    def __init__(self, id: _Optional[int] = ..., bytes: _Optional[int] = ..., segment: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., node_fd: _Optional[int] = ..., file: bool = ...) -> None: ...
 
 class Freed(_message.Message):
     __slots__ = ("blocks", "give_back")

@@ -210,7 +210,7 @@ class Options(_message.Message):
     def __init__(self, num_cpus: _Optional[int] = ..., num_gpus: _Optional[int] = ..., memory: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., accelerator_type: _Optional[str] = ..., label_selector: _Optional[_Mapping[str, str]] = ..., fallback_strategy: _Optional[_Iterable[str]] = ..., scheduling_strategy: _Optional[_Union[SchedulingStrategy, _Mapping]] = ..., num_returns: _Optional[int] = ..., streaming: bool = ..., generator_backpressure: _Optional[int] = ..., max_retries: _Optional[int] = ..., retry_exceptions: bool = ..., retry_exception_names: _Optional[_Iterable[str]] = ..., max_calls: _Optional[int] = ..., max_restarts: _Optional[int] = ..., max_task_retries: _Optional[int] = ..., max_pending_calls: _Optional[int] = ..., max_concurrency: _Optional[int] = ..., concurrency_groups: _Optional[_Mapping[str, int]] = ..., concurrency_group: _Optional[str] = ..., allow_out_of_order_execution: bool = ..., lifetime: _Optional[_Union[Lifetime, str]] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., get_if_exists: bool = ..., env: _Optional[_Mapping[str, str]] = ..., runtime_env: _Optional[str] = ..., isolation: _Optional[_Union[Isolation, str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., no_task_events: bool = ..., tensor_transport: bool = ..., object_store_memory: _Optional[int] = ..., priority: _Optional[int] = ..., time_limit_ns: _Optional[int] = ..., retry_delay_ns: _Optional[int] = ..., retry_delay_max_ns: _Optional[int] = ...) -> None: ...
 
 class Template(_message.Message):
-    __slots__ = ("id", "kind", "name", "language", "fingerprint", "num_returns", "options", "definition", "portable", "description", "executable", "contract", "imports", "only_listed_imports", "code_digest")
+    __slots__ = ("id", "kind", "name", "language", "fingerprint", "num_returns", "options", "definition", "portable", "description", "executable", "contract", "imports", "only_listed_imports", "code_digest", "collects_items")
     ID_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -227,6 +227,7 @@ class Template(_message.Message):
     IMPORTS_FIELD_NUMBER: _ClassVar[int]
     ONLY_LISTED_IMPORTS_FIELD_NUMBER: _ClassVar[int]
     CODE_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    COLLECTS_ITEMS_FIELD_NUMBER: _ClassVar[int]
     id: int
     kind: TemplateKind
     name: str
@@ -242,7 +243,8 @@ class Template(_message.Message):
     imports: _containers.RepeatedScalarFieldContainer[str]
     only_listed_imports: bool
     code_digest: str
-    def __init__(self, id: _Optional[int] = ..., kind: _Optional[_Union[TemplateKind, str]] = ..., name: _Optional[str] = ..., language: _Optional[_Union[Language, str]] = ..., fingerprint: _Optional[int] = ..., num_returns: _Optional[int] = ..., options: _Optional[_Union[Options, _Mapping]] = ..., definition: _Optional[bytes] = ..., portable: bool = ..., description: _Optional[bytes] = ..., executable: _Optional[str] = ..., contract: _Optional[str] = ..., imports: _Optional[_Iterable[str]] = ..., only_listed_imports: bool = ..., code_digest: _Optional[str] = ..., **kwargs) -> None: ...
+    collects_items: bool
+    def __init__(self, id: _Optional[int] = ..., kind: _Optional[_Union[TemplateKind, str]] = ..., name: _Optional[str] = ..., language: _Optional[_Union[Language, str]] = ..., fingerprint: _Optional[int] = ..., num_returns: _Optional[int] = ..., options: _Optional[_Union[Options, _Mapping]] = ..., definition: _Optional[bytes] = ..., portable: bool = ..., description: _Optional[bytes] = ..., executable: _Optional[str] = ..., contract: _Optional[str] = ..., imports: _Optional[_Iterable[str]] = ..., only_listed_imports: bool = ..., code_digest: _Optional[str] = ..., collects_items: bool = ..., **kwargs) -> None: ...
 
 class RefArg(_message.Message):
     __slots__ = ("position", "object_id", "checkpoint")

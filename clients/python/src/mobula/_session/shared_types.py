@@ -36,7 +36,7 @@ ASKED_MAX = 16
 """A task that starts to wait tells the node which objects it waits for, if there are at most this many."""
 IDS_MAX = 40_000
 """The most ids in one frame."""
-REFS_MAX = 50_000
+REFS_MAX = 1 << 20
 """The most refs in one value. The limit leaves room for the other fields of the frame."""
 INDEX_0 = b"\0\0\0\0"
 U32 = Struct(">I").pack

@@ -12,12 +12,18 @@ from mobula._wire.hot import split_ids
 _MAGIC = b"MOBULAV\x01"
 _HEAD = Struct("<8sQQII32x")
 _HEAD_SIZE = 64
+_REFS_PER_FRAME = 50_000
 
 
 def check_refs(packed: PackedValue) -> None:
-    """Raises ValueError if a value has more refs than fit in a frame."""
+    """Raises ValueError if a value has more refs than the node accepts."""
     if len(packed.refs) > REFS_MAX:
         raise ValueError(f"a value with {len(packed.refs):,} refs cannot be sent; the limit is {REFS_MAX:,}: put parts, and pass their refs")
+
+
+def listed_refs(packed: PackedValue) -> bytes:
+    """Returns the field ``refs`` of a stored value. If the ids do not fit in a frame, an id of zeros refers the node to the stored layout."""
+    return b"".join(packed.refs) if len(packed.refs) <= _REFS_PER_FRAME else bytes(20)
 
 
 def stored_size(packed: PackedValue) -> int:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+import errno
 import fcntl
 import mmap
 import os
@@ -68,21 +69,30 @@ class Extents:
 
 
 class WritableSegment:
-    """A segment that this process writes. It is a sealed memfd or, for a portable node, a temporary file without a name."""
+    """A segment that this process writes. It is a sealed memfd or, for a portable node, a temporary file without a name.
+
+    If the store has no memory, it is a file on disk that the node has created. The segment then takes over the descriptor `file`.
+    """
 
     __slots__ = ("backed", "blocks", "emptied", "extents", "fd", "id", "length", "mapping", "memory", "sealed")
 
-    def __init__(self, number: int, length: int, *, sealed: bool = True) -> None:
+    def __init__(self, number: int, length: int, *, sealed: bool = True, file: int | None = None) -> None:
         self.id = number
         self.sealed = sealed
         self.length = length
         self.fd = -1
-        self.fd = _memfd(f"mobula-{number}") if sealed else _unnamed_file(f"mobula-{number}")
-        os.ftruncate(self.fd, length)
+        if file is None:
+            self.fd = _memfd(f"mobula-{number}") if sealed else _unnamed_file(f"mobula-{number}")
+            os.ftruncate(self.fd, length)
+        elif file < 0:
+            raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
+        else:
+            self.fd = file
         self.mapping = Mapping(self.fd, length, mmap.PROT_READ | mmap.PROT_WRITE)
         if sealed:
             _seal(self.fd)
-        self.mapping.keep_descriptor(self.fd)
+        if file is None:
+            self.mapping.keep_descriptor(self.fd)
         self.memory = memoryview((ctypes.c_ubyte * length).from_address(self.mapping.address)).cast("B")
         self.backed = 0
         self.extents = Extents(length // PAGE)

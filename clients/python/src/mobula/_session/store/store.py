@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.shared_types import Moved, PackedValue, Stored, StoreFull, Waiter
 from mobula._session.store import private
-from mobula._session.store.layout import check_refs, read_stored, stored_size, write_stored
+from mobula._session.store.layout import check_refs, listed_refs, read_stored, stored_size, write_stored
 from mobula._session.store.memory import Mapping, View, view_of
 from mobula._session.store.segment import WritableSegment, check
 from mobula._wire import frames, tags
@@ -53,6 +53,8 @@ class Store:
         self._readable: dict[int, Mapping | None] = {}  # segments that the node announced; None if this process could not map the segment
         self._asking: dict[int, tuple[Waiter, list[session_pb2.Grant]]] = {}  # pending requests for store space
         self._requests = 0
+        self._files: dict[int, int] = {}  # the descriptors of granted files on disk that are not mapped yet, by segment
+        self._last_file = 0  # the last such segment
         self._returned = 0  # the last granted segment that was returned unused
         self._arguments: dict[int, list[tuple[bytes, View]]] = {}  # by task handle: the arguments' object ids and views
         self._readers: dict[bytes, list[weakref.ref[Any]]] = {}  # the views of each held object whose location is known
@@ -144,7 +146,7 @@ class Store:
         Raises:
             StoreFull: there is no room.
             SessionLost: the session has ended.
-            ValueError: the value has more refs than fit in a frame.
+            ValueError: the value has too many refs.
         """
         check_refs(packed)
         size = stored_size(packed)
@@ -159,7 +161,7 @@ class Store:
             segment.back(offset + size, offset)
             write_stored(packed, segment.memory[offset : offset + size], segment.mapping.address + offset)
             block = value_pb2.Block(segment=segment.id, offset=offset, size=size)
-            return value_pb2.Value(format=packed.format, refs=b"".join(packed.refs), block=block).SerializeToString()  # type: ignore[arg-type]
+            return value_pb2.Value(format=packed.format, refs=listed_refs(packed), block=block).SerializeToString()  # type: ignore[arg-type]
         except BaseException as e:
             if claim.place is not None:
                 self._free(*claim.place)
@@ -211,7 +213,7 @@ class Store:
             answer: list[session_pb2.Grant] = []
             waiter = Waiter()
             self._asking[number] = waiter, answer
-            session.append(frame(frames.GRANT_REQUEST, session_pb2.GrantRequest(id=number, bytes=size).SerializeToString()))
+            session.append(frame(frames.GRANT_REQUEST, session_pb2.GrantRequest(id=number, bytes=size, takes_file=True).SerializeToString()))
         try:
             while True:
                 waiter.asked = tags.BLOCKED_ROOM + tags.TRUE
@@ -252,6 +254,8 @@ class Store:
         if segment != self._returned:
             self._returned = segment
             out.append(data)
+        if (fd := self._files.pop(segment, -1)) >= 0:
+            os.close(fd)
 
     def _add(self, grant: session_pb2.Grant, claim: _Claim) -> None:
         """Creates the granted segment and allocates in it. Raises StoreFull."""
@@ -259,11 +263,13 @@ class Store:
             raise StoreFull(grant.error.SerializeToString())
         session = self._session
         try:
-            segment = WritableSegment(grant.segment, grant.bytes, sealed=not self._session.portable)
+            file = self._files.pop(grant.segment, -1) if grant.file else None
+            segment = WritableSegment(grant.segment, grant.bytes, sealed=not (session.portable or grant.file), file=file)
             with session.lock:
                 session.check()
-                payload = session_pb2.Segment(segment=segment.id, size=segment.length).SerializeToString()
-                session.conn.append_file(frames.SEGMENT, payload, segment.fd)
+                if not grant.file:
+                    payload = session_pb2.Segment(segment=segment.id, size=segment.length).SerializeToString()
+                    session.conn.append_file(frames.SEGMENT, payload, segment.fd)
                 self._writable[segment.id] = segment
                 offset = segment.take(claim.size)
                 if offset is None:
@@ -342,6 +348,12 @@ class Store:
             os.close(fd)
 
     def _on_grant(self, grant: session_pb2.Grant) -> None:
+        if grant.file and grant.segment != self._last_file:  # an interrupt may make the frame be handled twice
+            files = self._session.conn.files_in
+            if not files:
+                raise ProtocolError("a granted file without its descriptor")
+            self._files[grant.segment], self._last_file = files[0], grant.segment
+            files.popleft()
         asking = self._asking.get(grant.id)
         if asking is not None:
             waiter, answer = asking

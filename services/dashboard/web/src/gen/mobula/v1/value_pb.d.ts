@@ -117,6 +117,7 @@ export declare type Value = Message<"mobula.v1.Value"> & {
 
   /**
    * The ids of all refs inside the value, 20 bytes each, concatenated, in the order in which the metadata numbers them.
+   * A stored value with more than 50,000 refs has one id of zeros here instead, and only its stored layout lists them.
    *
    * @generated from field: bytes refs = 4;
    */
@@ -181,6 +182,7 @@ export declare type ValueJson = {
 
   /**
    * The ids of all refs inside the value, 20 bytes each, concatenated, in the order in which the metadata numbers them.
+   * A stored value with more than 50,000 refs has one id of zeros here instead, and only its stored layout lists them.
    *
    * @generated from field: bytes refs = 4;
    */
