@@ -5,10 +5,12 @@ from __future__ import annotations
 import copy
 import dataclasses
 import hashlib
+import os
 import random
 import re
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -99,6 +101,14 @@ def test_only_a_first_failure_is_saved(directory: Path) -> None:
     nested = file_of(mobula.remote(lambda: mobula.get(fail.remote(2))).remote())
     assert set(directory.iterdir()) == {file_of(retried), nested}
     assert mobula.replay(nested, function=mobula.remote(lambda x: (yield x))) == [2]
+
+
+def test_a_task_that_passes_on_a_time_limit_or_a_crash_is_not_saved(directory: Path) -> None:
+    stuck = mobula.remote(time_limit=0.1)(lambda: time.sleep(SECONDS))
+    crash = mobula.remote(max_retries=0)(lambda: os._exit(1))
+    for child in (stuck, crash):
+        assert "for replay" not in error_of(mobula.remote(lambda child=child: mobula.get(child.remote())).remote())
+    assert not directory.exists()
 
 
 def test_the_tasks_of_the_runtime_are_not_saved(directory: Path) -> None:

@@ -1,6 +1,6 @@
 import { hostname } from "node:os";
 
-import { TaskError } from "../errors.js";
+import { type ErrorCode, MobulaError } from "../errors.js";
 import { TemplateKind } from "../gen/mobula/v1/task_pb.js";
 import { decodeValue } from "../wire.js";
 import { readResolved } from "../worker/arguments.js";
@@ -11,6 +11,22 @@ import { checkSize, type SavedTask, writeTask } from "./task-file.js";
 
 const CAUSES_MAX = 32;
 
+/** The errors which say that another task has failed, or that an actor or an object was lost. */
+const CODES_OF_OTHER_WORK: readonly ErrorCode[] = [
+  "TASK_FAILED",
+  "TIME_LIMIT_EXCEEDED",
+  "WORKER_CRASHED",
+  "OUT_OF_MEMORY",
+  "CANCELLED",
+  "NODE_LOST",
+  "WORKER_START",
+  "RUNTIME_ENV",
+  "PLACEMENT_GROUP_REMOVED",
+  "ACTOR_DIED",
+  "ACTOR_UNAVAILABLE",
+  "OBJECT_LOST",
+];
+
 /**
  * Saves a function task that has failed by itself, if the environment requests that. It returns the hint for the task's error, which names the file or
  * says why there is none. It never rejects.
@@ -20,7 +36,7 @@ export async function saveForReplay(worker: Worker, call: Call, thrown: unknown)
   if (!directory || !call.began || call.signal.aborted) return "";
   try {
     for (let cause = thrown, i = 0; cause instanceof Error && i < CAUSES_MAX; cause = cause.cause, i++) {
-      if (cause instanceof TaskError) return cause.hint;
+      if (cause instanceof MobulaError && CODES_OF_OTHER_WORK.includes(cause.code)) return cause.hint;
     }
     if (call.template.kind !== TemplateKind.FUNCTION) return "";
     const saved = await taskOf(worker, call, describe(thrown));

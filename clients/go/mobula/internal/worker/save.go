@@ -15,7 +15,7 @@ import (
 // is none. The arguments must still be open.
 func (w *Worker) saveForReplay(c *call, in *core.Args, e *mobulav1.ErrorValue) {
 	dir := os.Getenv(taskfile.Variable)
-	if dir == "" || c.tmpl.f.Function == nil || e.GetCause().GetKind() == mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED {
+	if dir == "" || c.tmpl.f.Function == nil || isOfOtherWork(e.GetCause()) {
 		return
 	}
 	w.mu.Lock()
@@ -42,4 +42,17 @@ func (w *Worker) saveForReplay(c *call, in *core.Args, e *mobulav1.ErrorValue) {
 	}
 	host, _ := os.Hostname() // The node's id is enough without it.
 	e.Hint = core.Clip(fmt.Sprintf("the task was saved for replay on node %.8s (%s) as %s", t.Node, host, path))
+}
+
+// isOfOtherWork reports whether an error says that another task has failed, or that an actor or an object was lost.
+func isOfOtherWork(e *mobulav1.ErrorValue) bool {
+	switch e.GetKind() { //nolint:exhaustive // The other kinds say that the task's own request was refused.
+	case mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, mobulav1.ErrorKind_ERROR_KIND_TIME_LIMIT_EXCEEDED, mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED,
+		mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY, mobulav1.ErrorKind_ERROR_KIND_CANCELLED, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+		mobulav1.ErrorKind_ERROR_KIND_WORKER_START, mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED,
+		mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST:
+		return true
+	default:
+		return false
+	}
 }

@@ -13,7 +13,7 @@ from mobula._calls.call import CONNECT, FUNCTION
 from mobula._debug import frames
 from mobula._gen import value_pb2
 from mobula._session.process import Task, current, process
-from mobula.exceptions import RayTaskError
+from mobula.exceptions import RayError, RayTaskError
 
 if TYPE_CHECKING:
     from mobula._debug.debugger import Debugger
@@ -21,6 +21,19 @@ if TYPE_CHECKING:
     from mobula._worker.worker import Worker
 
 _installing = threading.Lock()
+_KINDS_OF_OTHER_WORK = (
+    value_pb2.ERROR_KIND_TIME_LIMIT_EXCEEDED,
+    value_pb2.ERROR_KIND_WORKER_CRASHED,
+    value_pb2.ERROR_KIND_OUT_OF_MEMORY,
+    value_pb2.ERROR_KIND_CANCELLED,
+    value_pb2.ERROR_KIND_NODE_LOST,
+    value_pb2.ERROR_KIND_WORKER_START,
+    value_pb2.ERROR_KIND_RUNTIME_ENV,
+    value_pb2.ERROR_KIND_PLACEMENT_GROUP_REMOVED,
+    value_pb2.ERROR_KIND_ACTOR_DIED,
+    value_pb2.ERROR_KIND_ACTOR_UNAVAILABLE,
+    value_pb2.ERROR_KIND_OBJECT_LOST,
+)
 
 
 class Hooks:
@@ -79,7 +92,12 @@ class Hooks:
 
 def _is_own_failure(task: Task, e: BaseException) -> bool:
     """Reports whether a task has failed by itself, and not because of another task, a cancellation or pdb's ``quit``."""
-    return task.began and not task.cancelled and not any(isinstance(cause, (RayTaskError, BdbQuit)) for cause in frames.causes(e))
+    return task.began and not task.cancelled and not any(isinstance(cause, BdbQuit) or _is_of_other_work(cause) for cause in frames.causes(e))
+
+
+def _is_of_other_work(e: BaseException) -> bool:
+    """Reports whether an error says that another task has failed, or that an actor or an object was lost."""
+    return isinstance(e, RayTaskError) or (isinstance(e, RayError) and e.error is not None and e.error.kind in _KINDS_OF_OTHER_WORK)
 
 
 def _is_internal(task: Task, entry: Entry, e: BaseException) -> bool:
