@@ -60,6 +60,7 @@ type Config struct {
 	Durable bool
 	// Discoverable lets programs of this user on this machine find the node by the address of its cluster, or by "auto".
 	Discoverable bool
+	unlisted     bool // programs find the node only by the HOST:PORT of its cluster, as for a test cluster
 	// CPUs is the number of CPUs that tasks may use. 0 means the number that the machine or container allows this process.
 	CPUs float64
 	// NoCPUs gives the node no CPUs, so that tasks that need one run on other nodes.
@@ -175,7 +176,7 @@ type Agent struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	registration  *registry.Registration // nil unless the node is discoverable or embedded
+	registration  *registry.Registration // nil unless the node is discoverable, unlisted or embedded
 	previousEpoch *mobulav1.NodeRecord   // the node's record from before this start, if it is known
 	dashboard     io.Closer              // nil unless the node serves the dashboard or records jobs
 	dashboardConn *grpc.ClientConn       // the dashboard's connection to the API
@@ -204,6 +205,8 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 	a := &Agent{cfg: cfg, log: cfg.Logger}
 	if cfg.Discoverable {
 		a.registration = registry.New(dir)
+	} else if cfg.unlisted {
+		a.registration = registry.NewUnlisted(dir)
 	}
 	if err := a.open(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("start node in %s: %w", cfg.Dir, err), a.Close())

@@ -51,7 +51,7 @@ func ServeEmbedded(child *takeover.Child, cfg Config) error {
 	end := func() { once.Do(func() { close(gone) }) }
 	cfg.OwnerGone, cfg.Lost = end, func(error) { end() }
 	if child.Settings[KeptSetting] != "" {
-		cfg.Shutdown = func(string) { end() }
+		cfg.Shutdown, cfg.unlisted = func(string) { end() }, true
 	}
 	signal.Ignore(syscall.SIGTTOU) // The node writes warnings to the terminal from a background process group.
 	a, err := Open(context.Background(), cfg)

@@ -49,7 +49,7 @@ func Find(ctx context.Context, address string) (Node, error) {
 			address, Auto)
 	}
 	if address != Auto {
-		return match(ctx, runningNodes(ctx), address)
+		return match(ctx, append(runningNodes(ctx), runningIn(ctx, unlistedName)...), address)
 	}
 	if nodes := nodesOfThisJob(ctx); len(nodes) > 0 {
 		return only(nodes)

@@ -56,6 +56,7 @@ class ClusterNode:
         directory: the node's directory. ``init(node.directory)`` connects to this node, and ``init(node.address)`` connects to the head.
         node_id: the node's id in hexadecimal, as in ``nodes()``.
         address: the address of the cluster, for ``init``.
+        gcs_address: the head's ``host:port``, which ``init`` accepts too.
         head: whether it is the head.
         node_name: the name that it was given.
         node_labels: the labels that it was given.
@@ -66,11 +67,12 @@ class ClusterNode:
         self._lifeline = lifeline  # the node ends when it is closed
         self._node = node
         self.directory = node.directory
-        self.address = self.gcs_address = node.directory if head is None else head.directory
+        self.address = node.directory if head is None else head.directory
         self.head = head is None
         row = next(n for n in list_nodes(node.directory) if n["pid"] == node.pid)
         self.node_id: str = row["node_id"]
         self._network_address: str = row["address"]
+        self.gcs_address: str = self._network_address if head is None else head.gcs_address
         self.node_name: str = arguments.get("node_name") or row["hostname"]
         self.node_labels = dict(arguments.get("labels") or {})
         self.all_processes = {"raylet": [ProcessInfo(node.process)]}
@@ -199,7 +201,10 @@ class Cluster:
         """The address for ``init(address=…)``, or None if there is no node yet."""
         return None if self.head_node is None else self.head_node.address
 
-    gcs_address = address
+    @property
+    def gcs_address(self) -> str | None:
+        """The head's ``host:port``, which every process of the cluster reports, or None if there is no node yet."""
+        return None if self.head_node is None else self.head_node.gcs_address
 
     def connect(self, namespace: str | None = None) -> None:
         """Makes this process a driver on the cluster's head."""
