@@ -31,6 +31,11 @@ func (d Devices) Indexes(c Column) []uint32 {
 	return slices.Compact(indexes)
 }
 
+// Whole reports whether none of the shares is a fraction.
+func (d Devices) Whole() bool {
+	return !slices.ContainsFunc(d, func(s Share) bool { return s.Units != Unit })
+}
+
 // deviceNeed is what a shape needs of a column that consists of devices.
 type deviceNeed struct {
 	accelerator.Demand

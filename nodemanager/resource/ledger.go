@@ -98,6 +98,16 @@ func (l *Ledger) Fits(s *Shape) bool {
 	return true
 }
 
+// HasUnneeded reports whether the ledger has an accelerator or a custom resource that a shape does not need.
+func (l *Ledger) HasUnneeded(s *Shape) bool {
+	for c := GPU; int(c) < len(l.total); c++ {
+		if l.total[c] > 0 && s.Need(c) == 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // FitsWith reports whether s would fit if the shape given were released. For GPUs it compares only the sum, so the result may be true
 // although no single device would have enough.
 func (l *Ledger) FitsWith(s, given *Shape) bool {

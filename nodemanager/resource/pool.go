@@ -93,6 +93,48 @@ func (p *Pool) Take(from *Pool, bundles []uint32) {
 	}
 }
 
+// HasFree reports whether there are several bundles, and together they have enough free resources for a shape.
+func (p *Pool) HasFree(s *Shape) bool {
+	for _, n := range s.needs {
+		free := int64(0)
+		for _, l := range p.bundles {
+			free += l.Free(n.column)
+		}
+		if free < n.amount {
+			return false
+		}
+	}
+	return len(p.bundles) > 1
+}
+
+// MoveDevices gives whole, free devices of the pool to one bundle. The bundles that had them get free devices of that bundle in exchange, so it
+// must have enough of those.
+func (p *Pool) MoveDevices(devices Devices, to int) {
+	for _, wanted := range devices {
+		from := slices.IndexFunc(p.devices, func(d Devices) bool { return slices.Contains(d, wanted) })
+		if from == to {
+			continue
+		}
+		free := p.bundles[to].FreeDevices(wanted.Column)
+		other := p.devices[to][slices.IndexFunc(p.devices[to], func(d Share) bool {
+			return d.Column == wanted.Column && free[d.Index] == Unit && !slices.Contains(devices, d)
+		})]
+		p.replaceDevice(from, wanted, other)
+		p.replaceDevice(to, other, wanted)
+	}
+}
+
+// replaceDevice replaces a whole, free device of a bundle.
+func (p *Pool) replaceDevice(bundle int, old, with Share) {
+	p.devices[bundle][slices.Index(p.devices[bundle], old)] = with
+	l := p.bundles[bundle]
+	d := l.devices[old.Column]
+	more := make([]int64, max(0, int(with.Index)+1-len(d.total)))
+	d.total, d.free = append(d.total, more...), append(d.free, more...)
+	d.total[old.Index], d.free[old.Index], d.total[with.Index], d.free[with.Index] = 0, 0, Unit, Unit
+	l.devices[old.Column] = d
+}
+
 // DevicesFrom returns the devices of one bundle and all later ones. The pool must have been opened.
 func (p *Pool) DevicesFrom(bundle int) Devices { return slices.Concat(p.devices[bundle:]...) }
 

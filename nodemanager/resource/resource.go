@@ -9,6 +9,7 @@
 package resource
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -160,6 +161,19 @@ func (s *Shape) Within(o *Shape) bool {
 		}
 	}
 	return true
+}
+
+// Compare orders the shapes of one Set: by their number of columns, and then by their columns and amounts.
+func (s *Shape) Compare(o *Shape) int {
+	if len(s.needs) != len(o.needs) {
+		return len(s.needs) - len(o.needs)
+	}
+	for i, n := range s.needs {
+		if n != o.needs[i] {
+			return cmp.Or(cmp.Compare(n.column, o.needs[i].column), cmp.Compare(n.amount, o.needs[i].amount))
+		}
+	}
+	return 0
 }
 
 // String formats the shape for users, as in "CPU 1, memory 1048576 bytes".

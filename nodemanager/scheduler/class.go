@@ -57,6 +57,8 @@ type Spec struct {
 	Pool *resource.Pool
 	// Bundle is the index of the pool's bundle, or -1 for any bundle.
 	Bundle int
+	// SparesBundles means that another node has a bundle that suits the tasks better than some bundles here; see bundles.go.
+	SparesBundles bool
 	// LocalOnly means that the tasks are never forwarded to other nodes, for example because they came from one.
 	LocalOnly bool
 	// Forwarded means that the tasks came from another node and can be returned to it.
@@ -104,6 +106,8 @@ type Class struct {
 	checkAt        int64 // when to check its backlog next
 	checkAbove     int   // its backlog is checked before that time if its queue gets longer than this
 	roundTripNs    int64 // see SetRoundTrip
+
+	bundles bundleState
 
 	ringLinks links[Class] // in the job's ring while the queue is not empty
 }
@@ -252,7 +256,7 @@ func (s *Scheduler) Class(j *Job, spec Spec) *Class {
 
 func (s *Scheduler) newClass(j *Job, spec Spec) *Class {
 	c := &Class{spec: spec, job: j, claims: &s.claims, depth: 1, noPipeline: spec.Actor || spec.NoPipeline}
-	c.lanes.place, c.notFull.place = ofClass, notFull
+	c.lanes.place, c.notFull.place, c.bundles.sparing = ofClass, notFull, spec.SparesBundles
 	c.group = j.group(spec.Kind, spec.Env, spec.Imports, spec.Actor, spec.Shape.HasDevices())
 	c.group.classes = append(c.group.classes, c)
 	c.ledgers = []*resource.Ledger{s.ledger}
@@ -283,6 +287,7 @@ func (s *Scheduler) isolated(c *Class) *Class {
 // account adds a shape to the resources that the class's job holds (sign 1) or subtracts it (sign -1), and updates the job's share.
 func (s *Scheduler) account(c *Class, shape *resource.Shape, sign int64) {
 	if c.spec.Pool != nil {
+		s.poolChanges++
 		return
 	}
 	j := c.job
@@ -296,6 +301,7 @@ func (s *Scheduler) account(c *Class, shape *resource.Shape, sign int64) {
 // accountCPU is like account but covers only the shape's CPUs, which blocked tasks release and reacquire.
 func (s *Scheduler) accountCPU(c *Class, shape *resource.Shape, sign int64) {
 	if c.spec.Pool != nil {
+		s.poolChanges++
 		return
 	}
 	j := c.job

@@ -56,7 +56,7 @@ func (cl *claims) count(c *Class) (n int) {
 // next returns unclaimed devices for one more lane of a class, and whether there are any.
 func (cl *claims) next(c *Class) (binding, bool) {
 	for _, l := range c.ledgers {
-		if !l.Fits(c.spec.Shape) {
+		if !c.fitsIn(l) {
 			continue
 		}
 		if devices, ok := l.Choose(c.spec.Shape, cl.on(l)); ok {
@@ -73,7 +73,7 @@ func (cl *claims) idleSlot(c *Class) slot {
 		return slot{}
 	}
 	for _, l := range c.ledgers {
-		if !l.Fits(c.spec.Shape) {
+		if !c.fitsIn(l) {
 			continue
 		}
 		claimed := cl.on(l)

@@ -13,10 +13,13 @@ func (s *Scheduler) dispatch(now int64) {
 		return
 	}
 	s.updateReservation(now)
+	makeRoomInPools(s, now)
 	for c := s.pick(now); c != nil; c = s.pick(now) {
 		switch {
 		case c.worker() != nil:
-			s.openLane(c, c.slot(), now)
+			if s.openLane(c, c.slot(), now); c.spec.Pool != nil {
+				makeRoomInPools(s, now)
+			}
 		case s.atWorkerLimit():
 			s.stop(s.evictable())
 		default:
@@ -54,9 +57,14 @@ func (s *Scheduler) dispatchClass(c *Class, now int64) {
 	if c.queue.n <= len(s.leased.lanes) {
 		c.nextEarlyStart = 0 // the new task may need one more worker
 	}
+	if c.spec.Pool != nil && c.makeRoom(s, now) {
+		s.dispatch(now) // other classes of the pool may fit now too
+	}
 	effects := len(s.effects)
 	for c.queue.n > 0 && s.runnable(c) {
-		s.openLane(c, c.slot(), now)
+		if s.openLane(c, c.slot(), now); c.spec.Pool != nil && s.active > 0 && makeRoomInPools(s, now) {
+			s.dispatch(now)
+		}
 	}
 	s.fillNewLanes(now)
 	for more := true; more; {
@@ -154,7 +162,7 @@ func (s *Scheduler) fits(c *Class) bool {
 // fitting returns the first of the class's ledgers in which one more lane fits, or nil.
 func (c *Class) fitting() *resource.Ledger {
 	for _, l := range c.ledgers {
-		if l.Fits(c.spec.Shape) {
+		if c.fitsIn(l) {
 			return l
 		}
 	}

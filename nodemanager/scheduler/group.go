@@ -116,7 +116,9 @@ func (c *Class) needsStart(lanesMax int) bool {
 func (c *Class) countFitting(limit int) int {
 	n := 0
 	for _, l := range c.ledgers {
-		n += l.CountFitting(c.spec.Shape, limit-n)
+		if c.mayUse(l) {
+			n += l.CountFitting(c.spec.Shape, limit-n)
+		}
 	}
 	return n
 }

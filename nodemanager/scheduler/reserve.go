@@ -1,6 +1,10 @@
 package scheduler
 
-import "github.com/mobula-dev/mobula/nodemanager/resource"
+import (
+	"math"
+
+	"github.com/mobula-dev/mobula/nodemanager/resource"
+)
 
 // reservationMax bounds how long a reservation may stay active at a time.
 const reservationMax = minute
@@ -123,9 +127,11 @@ func (s *Scheduler) fitsAfterTasks(c *Class) bool {
 	shape := c.spec.Shape
 	for i := range shape.Len() {
 		column, amount := shape.At(i)
-		free := c.ledgers[0].Free(column)
-		for _, ledger := range c.ledgers[1:] {
-			free = max(free, ledger.Free(column))
+		free := int64(math.MinInt64 / 2)
+		for _, ledger := range c.ledgers {
+			if c.mayUse(ledger) {
+				free = max(free, ledger.Free(column))
+			}
 		}
 		for _, j := range s.jobs {
 			for _, o := range j.ordered {

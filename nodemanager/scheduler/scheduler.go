@@ -203,6 +203,8 @@ type Scheduler struct {
 	reserve    reservation
 	claims     claims
 
+	poolChanges uint64 // counts the events that may have changed the ledgers of a pool
+
 	minUsed [MaxPriority - MinPriority + 1]float64 // by priority: a job that enters the ring is charged at least this usage
 
 	spillback bool     // tasks may be forwarded to other nodes
@@ -259,6 +261,7 @@ func (s *Scheduler) wakeAt(at int64) {
 // Tick performs the work that is due. The caller must call it at the time of WakeAt. Extra calls are harmless.
 func (s *Scheduler) Tick(now int64) {
 	s.wake = never
+	s.poolChanges++ // The caller may have added bundles to a pool.
 	s.revokeOverdue(now)
 	s.stopIdle(now)
 	s.dispatch(now)

@@ -121,6 +121,9 @@ func (s *Scheduler) TakeBacklog(c *Class, n int, now int64) []*Task {
 // adds the tasks that the class's lanes start within SpillbackAfterNs, so that a lane does not idle while its next task is in flight. It
 // does not account for tasks that other nodes were invited to send and that have not arrived.
 func (s *Scheduler) Capacity(c *Class, now int64) int {
+	if c.spec.Pool != nil && c.queue.n == 0 && c.makeRoom(s, now) && s.active > 0 {
+		s.wakeAt(now) // Queued work may need other moves again.
+	}
 	if c.infeasible || c.job.gone || s.reserve.forbids(s.ledger, c) || s.excess(c, now) > 0 || c.yields(s, now) {
 		return 0
 	}
