@@ -36,6 +36,23 @@ func Meets(has map[string]string, label, expression string) bool {
 	}
 }
 
+// Values returns the values that an expression lists, or nil if it also allows others.
+func Values(expression string) []string {
+	word, list, call := strings.Cut(strings.TrimSuffix(expression, ")"), "(")
+	switch {
+	case strings.HasPrefix(expression, "!") || call && word == "exists":
+		return nil
+	case call && word == "in":
+		values := strings.Split(list, ",")
+		for i, v := range values {
+			values[i] = strings.TrimSpace(v)
+		}
+		return values
+	default:
+		return []string{expression}
+	}
+}
+
 // Format returns conditions as a selector, in the order of their labels.
 func Format(conditions map[string]string) string {
 	words := slices.Sorted(maps.Keys(conditions))

@@ -58,8 +58,8 @@ func (t *Task) streamStopped() bool { return t.Stream() != nil && t.Stream().rea
 func (t *Task) mayRetry() bool { return t.retries != 0 && !t.streamStopped() }
 
 const (
-	// readAll is the read count of a reader that waits for the end of the stream. No stream has that many items.
-	readAll = 1 << 32
+	// ReadAll is the read count of a reader that waits for the end of the stream. No stream has that many items.
+	ReadAll = 1 << 32
 	// ReadAbandoned is the read count of a reader that will read no more. Neither credit nor backpressure limits its stream, and further
 	// items are dropped.
 	ReadAbandoned = 1 << 63
@@ -120,7 +120,7 @@ func (l *Machine) StreamSent(t *Task, state ReaderState) {
 // Without backpressure, the read count says that.
 func (l *Machine) forwardAwaited(t *Task) {
 	if x := t.executor; t.Stream().awaited && t.Spec.Backpressure && x != nil && x.remote && !x.disconnected && t.phase != unsent {
-		l.emit(Effect{Kind: Progress, Task: t, Executor: x, Count: readAll})
+		l.emit(Effect{Kind: Progress, Task: t, Executor: x, Count: ReadAll})
 	}
 }
 
@@ -162,7 +162,7 @@ func (l *Machine) Read(t *Task, count uint64) {
 	if s == nil || count <= s.read {
 		return
 	}
-	if !s.awaited && count >= readAll && count < ReadAbandoned {
+	if !s.awaited && count >= ReadAll && count < ReadAbandoned {
 		s.awaited = true
 		l.forwardAwaited(t)
 	}

@@ -343,8 +343,5 @@ func (gd *groupDirectory) onNodeRecord(node id.Node, r *mobulav1.NodeRecord) {
 		delete(gd.nodeLabels, node)
 		return
 	}
-	gd.nodeLabels[node] = make(map[string]string, len(r.GetLabels()))
-	for _, l := range r.GetLabels() {
-		gd.nodeLabels[node][l.GetName()] = l.GetValue()
-	}
+	gd.nodeLabels[node] = labelsOf(r)
 }

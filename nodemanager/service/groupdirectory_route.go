@@ -72,7 +72,7 @@ func (gd *groupDirectory) chooseNodes(t *template, spec *scheduler.Spec, p *plac
 		return badRequest(err.Error())
 	}
 	var shortage resource.Shortage
-	fits, here, unplaced := false, false, false
+	fits, here, unplaced, betterElsewhere := false, false, false, false
 	for i, l := range pool.Bundle(-1) {
 		var never bool
 		if shortage, never = l.Infeasible(spec.Shape); never {
@@ -85,6 +85,7 @@ func (gd *groupDirectory) chooseNodes(t *template, spec *scheduler.Spec, p *plac
 			here = here || p.pool != nil && t.selects(gd.labels)
 		case t.selects(gd.nodeLabels[node]):
 			t.routing.addTarget(node)
+			betterElsewhere = betterElsewhere || !l.HasUnneeded(spec.Shape)
 		}
 		fits = true
 	}
@@ -96,7 +97,7 @@ func (gd *groupDirectory) chooseNodes(t *template, spec *scheduler.Spec, p *plac
 	case !fits: // A peer would only decline such a task, and the task would wait forever.
 		return t.fitsNoBundle(shortage.String())
 	case here:
-		spec.Pool, spec.Bundle = p.pool, bundle
+		spec.Pool, spec.Bundle, spec.SparesBundles = p.pool, bundle, spec.Actor && betterElsewhere
 		spec.Forwarded = t.routing.fromPeer && elsewhere // If other work takes the room first, the task may use a bundle on another node.
 	case len(t.routing.targets) > 0:
 		spec.UnmetConstraint = "its placement group bundle is on another node"

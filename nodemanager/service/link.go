@@ -55,6 +55,7 @@ type link struct {
 	bringsCalls        bool // the peer has opened the link for calls
 	queries            sentQueries
 	owners             map[id.Object]peerref.Ref // the owners of refs in the peer's next frame
+	omittedRefs        []byte                    // the ids that the value in the peer's next frame does not list
 	roundTrip          scheduler.RoundTrip       // measured with the requests for capacity reports
 
 	id          []byte // chosen by the node that opened the link

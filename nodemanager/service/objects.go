@@ -210,6 +210,18 @@ func (ot *objectTable) decode(s *session, oid id.Object, encoded []byte) (*owner
 		Encoded: encoded, Size: uint64(len(encoded)), Failed: m.GetFormat() == mobulav1.ValueFormat_VALUE_FORMAT_ERROR,
 	}
 	if refs := m.GetRefs(); len(refs) > 0 {
+		if string(refs) == wire.RefsOmitted && s.link != nil {
+			refs = s.link.omittedRefs
+		} else if string(refs) == wire.RefsOmitted && m.GetBlock() != nil {
+			ids, count, err := ot.storage.storedRefs(s, m.GetBlock())
+			if err != nil {
+				return nil, err
+			}
+			if refs = ids; count > refsMax {
+				ot.storage.discardValue(s, encoded)
+				return tooManyRefsValue(count), nil
+			}
+		}
 		inside, err := id.Objects(refs)
 		if err != nil {
 			return nil, &wire.ProtocolError{Reason: err.Error()}

@@ -25,6 +25,7 @@ type peeringMethods struct {
 	prepareDrain    func(*durableActors, context.Context)
 	forward         func(*spillback, *link, *task)
 	forwardExcess   func(*spillback, *scheduler.Class)
+	forwardOrDefer  func(*spillback, *task) bool
 	decideRetention func(*reconstructor, *task)
 	answerHolds     func(*holdRenewer, *session, *mobulav1.Query, *mobulav1.Reply)
 	onNamed         func(*remoteObjects, *link, *ownership.Object, bool)
@@ -79,6 +80,7 @@ func allPeeringMethods() peeringMethods {
 		prepareDrain:    (*durableActors).prepareDrain,
 		forward:         (*spillback).forward,
 		forwardExcess:   (*spillback).forwardExcess,
+		forwardOrDefer:  (*spillback).forwardOrDefer,
 		decideRetention: (*reconstructor).decideRetention,
 		answerHolds:     (*holdRenewer).onQuery,
 		onNamed:         (*remoteObjects).holdIfKept,

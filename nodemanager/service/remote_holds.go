@@ -109,6 +109,7 @@ func (ro *remoteObjects) ownerElsewhere(o *ownership.Object) peerref.Ref {
 
 // announceOwners tells a peer who owns the refs in the next frame, except for those that this node or that peer owns.
 func (ro *remoteObjects) announceOwners(l *link, refs ...*ownership.Object) {
+	announceOmittedRefs(ro.loop, l, refs)
 	var groups objectGroups
 	for _, o := range refs {
 		if owner := ro.ownerElsewhere(o); owner.Known() {
@@ -116,7 +117,9 @@ func (ro *remoteObjects) announceOwners(l *link, refs ...*ownership.Object) {
 		}
 	}
 	for _, m := range groups.messages {
-		ro.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Owner: m})
+		for ids := range slices.Chunk(m.GetObjectIds(), wire.RefsPerFrame*id.ObjectSize) {
+			ro.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_NOTICE, &mobulav1.Notice{Owner: &mobulav1.ObjectsAt{Node: m.GetNode(), ObjectIds: ids}})
+		}
 	}
 }
 
@@ -152,11 +155,16 @@ func peersByObject(messages []*mobulav1.ObjectsAt) map[id.Object]peerref.Ref {
 	return peers
 }
 
-// onOwnerNotice remembers the owner of some refs until the peer's next frame with refs has been handled.
+// onOwnerNotice remembers the owner of some refs until the peer's next frame with refs has been handled. A notice without a node
+// lists refs that the next value omits.
 func (l *link) onOwnerNotice(m *mobulav1.ObjectsAt) error {
 	ids, err := id.Objects(m.GetObjectIds())
+	if err == nil && m.GetNode() == nil && len(l.omittedRefs) < refsMax*id.ObjectSize {
+		l.omittedRefs = append(l.omittedRefs, m.GetObjectIds()...)
+		return nil
+	}
 	owner := peerref.Decode(m.GetNode())
-	if err != nil || !owner.Known() || len(l.owners)*id.ObjectSize > wire.MaxPayload {
+	if err != nil || !owner.Known() || len(l.owners) > refsMax {
 		return &wire.ProtocolError{Reason: "malformed notice about the owner of refs"}
 	}
 	if l.owners == nil {
@@ -169,7 +177,7 @@ func (l *link) onOwnerNotice(m *mobulav1.ObjectsAt) error {
 }
 
 // forgetOwners is called after each frame that is not a notice.
-func (l *link) forgetOwners() { l.owners = nil }
+func (l *link) forgetOwners() { l.owners, l.omittedRefs = nil, nil }
 
 // ownerOf returns the owner of an object that the peer names in the current frame.
 func (l *link) ownerOf(oid id.Object) peerref.Ref {

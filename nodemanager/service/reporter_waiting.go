@@ -105,7 +105,7 @@ func (rp *activityReporter) addQueued(c *scheduler.Class, add func(stateapi.Wait
 	if reason == mobulav1.WaitReason_WAIT_REASON_INFEASIBLE {
 		x.Constraint = c.Spec().UnmetConstraint
 		if rp.cfg.Network != nil && !c.Spec().LocalOnly && t.tmpl.class != nil {
-			x.Needs = rp.spillback.demandOf(t.tmpl)
+			x.Needs = demandOf(t.tmpl, rp.shared)
 		}
 	}
 	add(x)

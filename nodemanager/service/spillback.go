@@ -18,8 +18,8 @@ import (
 //
 // A peer gets only as many tasks of a template as it reports that it can start soon (spillback_capacity.go). The others wait on this node,
 // except for a few that wait for their turn on peers that other jobs use (spillback_standby.go).
-// spillback also selects new peers (spillback_select.go), follows scheduling strategies (spillback_routing.go) and large arguments
-// (spillback_locality.go), returns tasks that it cannot start (spillback_decline.go), and recalls tasks that wait on a busy peer
+// spillback also selects new peers (spillback_select.go), follows scheduling strategies (spillback_routing.go) and preferences
+// (spillback_preference.go), returns tasks that it cannot start (spillback_decline.go), and recalls tasks that wait on a busy peer
 // (spillback_recall.go). Its state is kept in the links, the jobs and the templates.
 //
 // Invariants:
@@ -42,6 +42,8 @@ type spillback struct {
 	reconstruction *reconstructor
 
 	drainer drainListener
+
+	nodes *nodeKinds // nodeWatcher keeps it current
 
 	// Scratch messages are reused, so that frequent frames need no allocation.
 	scratchSubmit mobulav1.Submit
@@ -88,7 +90,7 @@ func (sb *spillback) forwardExcess(c *scheduler.Class) {
 		if idle >= left {
 			break
 		}
-		if room := sb.batchRoomAt(l, t); room.Free > 0 {
+		if room := inBatches(sb.roomAt(l, t), l, t); room.Free > 0 {
 			links, rooms, idle = append(links, l), append(rooms, room), idle+room.Idle
 		}
 	}
@@ -109,7 +111,7 @@ func (sb *spillback) refill(l *link, t *template) {
 	}
 	if left := sb.sched.Backlog(t.class, sb.loop.now()); left > 0 {
 		peers := cmp.Or(len(t.routing.targets), len(t.job.links))
-		left -= sb.forwardBacklog(l, t, sb.batchRoomAt(l, t).Share(left, peers))
+		left -= sb.forwardBacklog(l, t, inBatches(sb.roomAt(l, t), l, t).Share(left, peers))
 		if peer := l.standbyFor(t, sb.loop.now()); peer.Room > 0 {
 			sb.forwardBacklog(l, t, peer.Refill(left, peers, t.standbyHere(sb.sched, sb.loop.now())))
 		}
@@ -400,7 +402,7 @@ func (sb *spillback) onItem(l *link, e *forwardedTask, m *mobulav1.Result) error
 			return &wire.ProtocolError{Reason: err.Error()}
 		}
 		sb.loop.applyLifecycleEffects()
-		if !sb.reconstruction.readIfReconstruction(e.task, m.GetIndex()) && wanted || sb.reconstruction.awaitsItem(e.task, m.GetIndex()) {
+		if !sb.reconstruction.readIfReconstruction(e.task, m.GetIndex()) && wanted || sb.reconstruction.awaitsItem(e.task, m.GetIndex()) || collectsItems(e.task) {
 			return sb.streams.yield(l.session, e.task.original(), m.GetIndex(), m.GetValue(), wanted)
 		}
 	}

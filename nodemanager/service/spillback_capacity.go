@@ -20,6 +20,7 @@ type remoteCapacity struct {
 	concurrent   uint32 // how many of total run at the same time; 0 if the peer does not say
 	asked        bool   // a request for a report is outstanding
 	reported     bool   // the peer has sent a report
+	reportedAt   int64  // when the latest report arrived
 	declined     bool   // the peer cannot run tasks of this template
 	next         int64  // the earliest time of the next request, after a report without free capacity
 
@@ -50,8 +51,8 @@ type offeredCapacity struct {
 }
 
 // onReport records the capacity that the peer has reported.
-func (p *remoteCapacity) onReport(m *mobulav1.Vacancy) {
-	p.total, p.concurrent, p.reported = m.GetTasks(), m.GetConcurrent(), true
+func (p *remoteCapacity) onReport(m *mobulav1.Vacancy, now int64) {
+	p.total, p.concurrent, p.reported, p.reportedAt = m.GetTasks(), m.GetConcurrent(), true, now
 }
 
 // onFull records that the peer has declined a task because it lacks resources. That counts as a report of no capacity.
@@ -95,19 +96,24 @@ func (sb *spillback) capacityAt(l *link, t *template) int {
 }
 
 // roomAt is capacityAt with the number of tasks that the peer would start at once. A peer on which the tasks may not run has no room.
+// Nor has a peer with accelerators while a plain node has room, or has not answered the template's first request.
 func (sb *spillback) roomAt(l *link, t *template) scheduler.Room {
 	if l.session == nil || len(t.routing.targets) > 0 && !slices.Contains(t.routing.targets, l.node) {
 		return scheduler.Room{}
 	}
 	free := sb.capacityAt(l, t)
+	if free > 0 && sb.nodes.accelerated[l.node] {
+		if plain, unknown := sb.plainPeer(t, 0); plain != nil || unknown && t.routing.preference.isNew(sb.loop.now()) {
+			return scheduler.Room{}
+		}
+	}
 	p := l.capacity[t]
 	return scheduler.Room{Free: free, Idle: min(free, max(0, int(max(1, p.concurrent))-int(p.taken)))}
 }
 
-// batchRoomAt is roomAt for a backlog that is divided among peers. A peer gets a batch only if the tasks can be recalled from it.
+// inBatches adjusts the result of roomAt for a backlog that is divided among peers. A peer gets a batch only if the tasks can be recalled from it.
 // Tasks that a peer has returned are not batched again: they are probably long, so the next peer would return them too.
-func (sb *spillback) batchRoomAt(l *link, t *template) scheduler.Room {
-	room := sb.roomAt(l, t)
+func inBatches(room scheduler.Room, l *link, t *template) scheduler.Room {
 	if p := l.capacity[t]; room.Free > 0 && p.concurrent > 0 && t.recallable() && t.routing.unbatched == 0 {
 		return room.InBatches(int(p.taken))
 	}
@@ -120,8 +126,15 @@ func (sb *spillback) requestReport(l *link, t *template) {
 		p.asked = true
 		sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_VACANCY, &mobulav1.Vacancy{
 			Template: sb.templateNumber(l, t), Asks: true, AskedNs: sb.loop.now(), RoundTripNs: l.roundTrip.Ns(),
+			AnyBundle: t.takesAnyBundle(sb.loop.now()),
 		})
 	}
+}
+
+// takesAnyBundle reports whether the actors of a template have waited for so long that they may use the bundles which they would rather spare.
+func (t *template) takesAnyBundle(now int64) bool {
+	return t.group != nil && t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && t.class.Queued() > 0 &&
+		now-taskOf(t.class.First()).Ready >= scheduler.SpareBundlesNs
 }
 
 // requestPause returns the delay in nanoseconds before a peer of a job is asked again.
@@ -144,6 +157,9 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 		if o := l.offered[t]; o != nil && m.GetAskedNs() != 0 {
 			o.onRequest(m)
 		}
+		if m.GetAnyBundle() && t.class != nil {
+			t.class.UseAnyBundle(sb.loop.now())
+		}
 		if m.GetRecall() {
 			sb.onRecall(s, t)
 		} else {
@@ -161,7 +177,7 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 			continue
 		}
 		p.asked = false
-		p.onReport(m)
+		p.onReport(m, sb.loop.now())
 		p.noteOffer(m, t.job, sb.loop.now())
 		if e := m.GetRefusal(); e != nil {
 			sb.onRefused(l, t, e)
@@ -174,6 +190,7 @@ func (sb *spillback) onCapacityReport(s *session, m *mobulav1.Vacancy) error {
 		} else {
 			sb.refill(l, t)
 		}
+		sb.resumeDeferred(t, false)
 		if m.GetOverdue() {
 			sb.onOverdue(l, t)
 		}
@@ -206,19 +223,19 @@ func (sb *spillback) reportCapacity(s *session, t *template, asked bool) {
 		}
 		return
 	}
-	if total, concurrent := sb.capacityFor(o, t); asked || total != o.reported || concurrent != o.concurrent {
+	if total, concurrent := o.capacityFor(t, sb.sched, sb.loop.now()); asked || total != o.reported || concurrent != o.concurrent {
 		sb.loop.send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, t.withStandby(o.report(total, concurrent), sb.sched, sb.loop.now()))
 	}
 }
 
 // capacityFor returns how many tasks of a template a peer may have on this node, and how many of them run at the same time.
-func (sb *spillback) capacityFor(o *offeredCapacity, t *template) (total, concurrent uint32) {
+func (o *offeredCapacity) capacityFor(t *template, sched *scheduler.Scheduler, now int64) (total, concurrent uint32) {
 	if t.refused != nil { // The tasks are accepted so that they can fail.
 		return max(o.taken, refusedTasksMax), 0
 	}
 	t.class.SetRoundTrip(o.roundTripNs)
-	open, openable := sb.sched.Concurrency(t.class, sb.loop.now())
-	return o.taken + uint32(sb.sched.Capacity(t.class, sb.loop.now())), min(o.taken, uint32(open)) + uint32(openable)
+	open, openable := sched.Concurrency(t.class, now)
+	return o.taken + uint32(sched.Capacity(t.class, now)), min(o.taken, uint32(open)) + uint32(openable)
 }
 
 // onRequest records the times in the peer's request for a report.

@@ -12,34 +12,24 @@ import (
 // millisecond.
 const localityMinBytes = 1 << 20
 
-// forwardByLocality forwards a task to the peer that stores most of its arguments' bytes, and reports whether it did. The task's arguments
-// must be ready, or its last argument must have just been resolved.
-func (sb *spillback) forwardByLocality(t *task) bool {
-	if sb.remote.count() == 0 || t.Args == 0 || t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION || t.ArgFailed || t.Missing() > 1 || t.Executor() != nil || t.Done() {
-		return false
-	}
-	c := t.tmpl.class
-	if t.Sched.Class != nil && t.Sched.Class != c || c.Spec().LocalOnly || t.tmpl.routing.undecided || len(t.tmpl.routing.targets) > 0 || t.tmpl.routing.spread {
-		return false
-	}
-	l := sb.nodeWithMostBytes(t.refs[:t.Args])
-	if l == nil || l.session == nil || l.draining || sb.capacityAt(l, t.tmpl) == 0 {
-		return false
-	}
-	sb.lifecycle.ForwardedDirectly(&t.Task, &l.Executor, sb.loop.now())
-	l.useCapacity(t.tmpl)
-	sb.peering.forward(sb, l, t)
-	return true
+// forwardByPreference forwards a task to a peer that it prefers, or defers it until the peer has reported (spillback_preference.go). It
+// reports whether it did either. The task's arguments must be ready, or its last argument must have just been resolved.
+func (sb *spillback) forwardByPreference(t *task) bool {
+	possible := t.Args > 0 && sb.remote.count() > 0 || len(sb.nodes.plain) > 0 && len(sb.nodes.accelerated) > 0
+	return possible && sb.peering.forwardOrDefer(sb, t)
 }
 
-// nodeWithMostBytes returns the link to the peer that stores the most bytes of the objects. It returns nil unless that peer stores at least
-// localityMinBytes more than this node.
-func (sb *spillback) nodeWithMostBytes(objects []*ownership.Object) *link {
+// peerWithArguments returns the link to the peer that stores the most bytes of a task's arguments. It returns nil unless that peer stores at
+// least localityMinBytes more than this node.
+func peerWithArguments(t *task, objects *remoteObjects) *link {
+	if t.Args == 0 || t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION {
+		return nil
+	}
 	local, remote := uint64(localityMinBytes), make(map[*link]uint64)
 	var best *link
-	for _, o := range objects {
+	for _, o := range t.refs[:t.Args] {
 		v := o.Value()
-		switch x := sb.remote.get(o.ID); {
+		switch x := objects.get(o.ID); {
 		case v == nil || !v.Stored:
 		case x == nil:
 			local += v.Size
@@ -58,7 +48,7 @@ func (sb *spillback) nodeWithMostBytes(objects []*ownership.Object) *link {
 // onArgReady records that an argument of a task has its outcome.
 func (sb *spillback) onArgReady(t *task, v *ownership.Value) {
 	failed := v != nil && v.Failed
-	if failed || t.Missing() != 1 || !sb.forwardByLocality(t) {
+	if failed || t.Missing() != 1 || !sb.forwardByPreference(t) {
 		sb.lifecycle.ArgResolved(&t.Task, failed, sb.loop.now())
 	}
 	sb.loop.applyLifecycleEffects()

@@ -35,7 +35,7 @@ func (sb *spillback) reportOverdue(c *scheduler.Class) {
 	}
 	for _, l := range t.job.links {
 		if o := l.offered[t]; o != nil && o.taken > 0 {
-			m := t.withStandby(o.report(sb.capacityFor(o, t)), sb.sched, sb.loop.now())
+			m := t.withStandby(o.report(o.capacityFor(t, sb.sched, sb.loop.now())), sb.sched, sb.loop.now())
 			m.Overdue = true
 			sb.loop.send(l.session, mobulav1.FrameKind_FRAME_KIND_VACANCY, m)
 		}

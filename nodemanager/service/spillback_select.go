@@ -60,17 +60,24 @@ func (sb *spillback) selectNodes(t *template, tasks int) {
 	}
 	j.spillback.selection.inFlight++
 	t.routing.selection.inFlight = true
-	r := sb.demandOf(t)
+	r := demandOf(t, sb.shared)
 	r.Tasks = uint32(min(tasks, 1<<20))
 	// The job's peers and the nodes that have refused may be idle, and then come first in the answer.
 	r.Nodes = uint32(min(max(selectNodesMax, tasks)+len(j.links)+t.refusingPeers(), findRoomMax))
+	ids, infeasible := t.wantedNodeIDs(), t.class.Infeasible()
 	sb.loop.goBackground(func() {
 		ctx, cancel := context.WithTimeout(sb.ctx, selectTimeout)
 		defer cancel()
 		resp, err := sb.cfg.ControlPlane.FindRoom(ctx, r)
+		unknown := ids != nil && infeasible && err == nil && len(resp.GetRooms()) == 0 && lacksAllNodes(ctx, sb.shared, ids)
 		sb.loop.locked(func() {
 			j.spillback.selection.inFlight--
 			t.routing.selection.inFlight = false
+			if unknown && t.uses > 0 && !j.Ended() && !sb.loop.closing() {
+				t.routing.noNode = t.unknownNodes(ids)
+				sb.reclassify(t)
+				return
+			}
 			if err != nil {
 				sb.log.Debug("cannot ask the control plane for nodes with free capacity", "error", err)
 			}
@@ -160,9 +167,9 @@ func (s *nodeSelection) noteUnplaceable(t *scheduler.Task) {
 }
 
 // demandOf returns the resources and labels that a node needs for the tasks of a template.
-func (sb *spillback) demandOf(t *template) *mobulav1.FindRoomRequest {
-	shape, l, o := t.class.Spec().Shape, sb.sched.Ledger(), t.options
-	r := &mobulav1.FindRoomRequest{From: sb.nodeRef(), Nodes: selectNodesMax, Fallbacks: o.GetFallbackStrategy()}
+func demandOf(t *template, sh *shared) *mobulav1.FindRoomRequest {
+	shape, l, o := t.class.Spec().Shape, sh.sched.Ledger(), t.options
+	r := &mobulav1.FindRoomRequest{From: sh.nodeRef(), Nodes: selectNodesMax, Fallbacks: o.GetFallbackStrategy()}
 	for i := range shape.Len() {
 		c, amount := shape.At(i)
 		r.Demand = append(r.Demand, &mobulav1.Quantity{Name: l.Name(c), Units: amount})

@@ -76,7 +76,7 @@ func (sr *streamRouter) onYield(s *session, payload []byte) error {
 	if err != nil {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
-	if sr.reconstruction.readIfReconstruction(t, m.GetIndex()) && !sr.reconstruction.awaitsItem(t, m.GetIndex()) {
+	if sr.reconstruction.readIfReconstruction(t, m.GetIndex()) && !sr.reconstruction.awaitsItem(t, m.GetIndex()) && !collectsItems(t) {
 		sr.storage.discardValue(s, m.GetValue())
 		return nil
 	}
@@ -87,7 +87,7 @@ func (sr *streamRouter) onYield(s *session, payload []byte) error {
 func (sr *streamRouter) onSent(t *task) {
 	if t.Stream() != nil {
 		state := lifecycle.ReaderConnected
-		if sr.loop.session(t.from.id) != t.from && t.original() == t {
+		if sr.loop.session(t.from.id) != t.from && t.original() == t && !hasNoReader(t) {
 			state = endedReader(t.from)
 		}
 		sr.lifecycle.StreamSent(&t.Task, state)
@@ -107,6 +107,7 @@ func (sr *streamRouter) yield(s *session, t *task, index uint32, encoded []byte,
 		x, _ := o.Producer.(*item)
 		own := x != nil && x.task == t
 		if own && x.recovery.Awaited() {
+			sr.offerItem(t, o, false)
 			return sr.reconstruction.replaceItem(s, x, encoded)
 		}
 		if v := o.Value(); own || v != nil && v.Stored && sr.remote.get(oid) == nil { // in the second case, the value from an earlier run is local
@@ -158,9 +159,13 @@ func (sr *streamRouter) enterItem(t *task, oid id.Object, old *ownership.Object)
 	return x
 }
 
-// offerItem gives the submitter of a stream a hold on a wanted item, and subscribes it to the outcome.
+// offerItem gives the submitter of a stream a hold on a wanted item, and subscribes it to the outcome. A stream that collects its items holds
+// each one itself.
 func (sr *streamRouter) offerItem(t *task, o *ownership.Object, wanted bool) {
-	if wanted {
+	if collectsItems(t) {
+		t.latest().extend().collect(sr.dir, o)
+	}
+	if wanted && !hasNoReader(t) {
 		sr.dir.Hold(o, t.from.id)
 		sr.dir.Subscribe(o, t.from.id, t.Stream().Sequence, false)
 	}

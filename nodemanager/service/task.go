@@ -40,6 +40,7 @@ type extras struct {
 	clusterDeadlock  *mobulav1.Deadlock  // the deadlock through several nodes that this node reports for the task; it is never changed
 	orphan           *orphanMark         // set once the task's creator has died
 	groups           []createdGroup      // the groups that the task, or the actor that it constructs, has created
+	collected        []*ownership.Object // the items that a stream holds for its result; see collectsItems
 	submitter        *task               // for the constructor of an actor: the task that its parent handle named, or nil
 
 	recovery *reconstruction.Task         // shared by a task and its reconstructions; nil until a result is remote or lost

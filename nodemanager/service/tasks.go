@@ -72,7 +72,7 @@ type lineageRetainer interface {
 
 // taskForwarder may forward a task before it is queued on this node. Each method reports whether it did.
 type taskForwarder interface {
-	forwardByLocality(t *task) bool
+	forwardByPreference(t *task) bool
 	forwardBySpread(t *task) bool
 }
 
@@ -123,6 +123,10 @@ func (ts *taskTable) onSubmit(s *session, payload []byte) error {
 	}
 	if tmpl.options.GetStreaming() {
 		t.extend().Stream = &lifecycle.Stream{Sequence: m.GetSequence(), Reader: s.caller()}
+		if hasNoReader(t) {
+			t.Stream().Reader = lifecycle.Caller{}
+			ts.lifecycle.Read(&t.Task, lifecycle.ReadAll)
+		}
 	}
 	if err := ts.enter(s, t, m.GetSequence()); err != nil {
 		return err
@@ -335,9 +339,9 @@ func (ts *taskTable) holdArgs(s *session, t *task, m *mobulav1.Submit) *mobulav1
 	return nil
 }
 
-// schedule forwards a task to a peer if spreading or locality asks for that. Otherwise it queues the task on this node.
+// schedule forwards a task to a peer if spreading or a preference asks for that. Otherwise it queues the task on this node.
 func (ts *taskTable) schedule(t *task) {
-	if t.tmpl.routing.spread && !t.tmpl.routing.undecided && ts.spillback.forwardBySpread(t) || t.Missing() == 0 && ts.spillback.forwardByLocality(t) {
+	if t.tmpl.routing.spread && !t.tmpl.routing.undecided && ts.spillback.forwardBySpread(t) || t.Missing() == 0 && ts.spillback.forwardByPreference(t) {
 		return
 	}
 	ts.lifecycle.Schedule(&t.Task, ts.loop.now())
@@ -359,6 +363,9 @@ func (ts *taskTable) finish(t *task, last *lifecycle.Executor, ran int64) {
 	}
 	for _, o := range t.refs {
 		ts.dir.Drop(o)
+	}
+	if t.Extra != nil {
+		t.extend().dropCollected(ts.dir)
 	}
 	if t.parent != 0 {
 		ts.unlinkFromParent(t)

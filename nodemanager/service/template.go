@@ -73,6 +73,7 @@ type templateRouting struct {
 	spread     bool                 // the tasks go to all nodes in turn
 	spreadTurn int                  // the node that got the last task
 	selection  selectionBackoff
+	preference preference
 	classes    []*scheduler.Class // every class that the template has had
 
 	unreachableSince int64 // when the failing attempts to connect to a target began, or 0

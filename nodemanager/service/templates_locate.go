@@ -3,6 +3,7 @@ package service
 import (
 	"fmt"
 	"maps"
+	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -20,6 +21,12 @@ func noLabel(label, expression string) string {
 func (tp *templateTable) locate(t *template, spec *scheduler.Spec) *mobulav1.ErrorValue {
 	o := t.options
 	t.routing.beginDecision()
+	if ids := t.wantedNodeIDs(); ids != nil && tp.cfg.Network == nil && !slices.Contains(ids, tp.labels[rayNodeIDLabel]) && !slices.Contains(ids, tp.labels[nodeIDLabel]) {
+		return t.unknownNodes(ids)
+	}
+	if t.routing.noNode != nil {
+		return t.routing.noNode
+	}
 	if label, expression := labels.Unmet(tp.labels, o.GetLabelSelector()); label != "" && !labels.MeetsAny(tp.labels, o.GetFallbackStrategy()) {
 		spec.UnmetConstraint = noLabel(label, expression)
 	}
@@ -51,8 +58,6 @@ func (tp *templateTable) locateAt(t *template, spec *scheduler.Spec, wanted id.N
 	switch {
 	case wanted == tp.id:
 		t.routing.localOnly = !soft || t.routing.localOnly
-	case t.routing.noNode != nil:
-		return t.routing.noNode
 	case tp.cfg.Network != nil && !t.routing.localOnly && !t.routing.anywhere:
 		t.routing.targetOnly(wanted)
 		spec.UnmetConstraint = fmt.Sprintf("it must run on node %v", wanted)
@@ -64,7 +69,7 @@ func (tp *templateTable) locateAt(t *template, spec *scheduler.Spec, wanted id.N
 
 // nodeLabels returns the configured labels of a node, together with the labels that every node has.
 func nodeLabels(cfg Config) map[string]string {
-	all := map[string]string{"ray.io/node-id": cfg.NodeID.String(), "mobula.dev/node-id": cfg.NodeID.String()}
+	all := map[string]string{rayNodeIDLabel: cfg.NodeID.String(), nodeIDLabel: cfg.NodeID.String()}
 	maps.Copy(all, cfg.Labels)
 	return all
 }

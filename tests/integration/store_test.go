@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"strings"
@@ -23,7 +24,7 @@ const (
 func TestWhatCanNeverFitTheStoreIsRefused(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		ctx := harness.Open(t, mobula.WithStoreBytes(capacity))
+		ctx := harness.Open(t, mobula.WithStoreBytes(capacity), mobula.WithSpillBytes(mib))
 		_, err := mobula.Put(ctx, make([]byte, capacity+1))
 		if e := harness.Kind(t, err, mobula.StoreFull); !strings.Contains(e.Error(), "store") {
 			t.Errorf("the error does not speak of the store: %v", e)
@@ -37,6 +38,41 @@ func TestWhatCanNeverFitTheStoreIsRefused(t *testing.T) {
 		log := work.NewLogRemote(ctx, "first")
 		if got := harness.Get(t, log.AppendRemote(ctx, "still here")); got != 2 {
 			t.Errorf("the worker's actor has %d lines, want 2", got)
+		}
+	})
+}
+
+func TestValuesThatAreLargerThanTheStoreGoToDisk(t *testing.T) {
+	t.Parallel()
+	harness.Alone(t, func() {
+		ctx := harness.Open(t, mobula.WithStoreBytes(4*mib), mobula.WithSpillDir(t.TempDir()))
+		value := work.Pattern(5*mib, 1)
+		if !bytes.Equal(harness.Get(t, work.EchoRemote(ctx, value)), value) {
+			t.Error("the value comes back changed")
+		}
+	})
+}
+
+func TestAValueHoldsMoreRefsThanFitInAFrame(t *testing.T) {
+	t.Parallel()
+	harness.Alone(t, func() {
+		ctx := harness.Open(t)
+		refs := make([]mobula.Ref[int], 60_000)
+		for i := range refs {
+			var err error
+			if refs[i], err = mobula.Put(ctx, i); err != nil {
+				t.Fatal(err)
+			}
+		}
+		list, err := mobula.Put(ctx, refs)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, ref := range refs {
+			ref.Release()
+		}
+		if got := harness.Get(t, harness.Get(t, list)[len(refs)-1]); got != len(refs)-1 {
+			t.Errorf("the last ref has the value %d", got)
 		}
 	})
 }

@@ -5,6 +5,7 @@ import { FIELD_BYTES, NOTHING, Reader, Writer } from "./fields.js";
 import type { Trace } from "./tracing.js";
 import type { Packed } from "./values/write.js";
 
+const REFS_PER_FRAME = 50_000;
 const TASK_BYTES = 16; // of the 20 of an object's id: those of the task that makes it
 
 /** The node's number of a task that it has given to this process, as it is encoded: numbers of 64 bits are more than JavaScript counts. */
@@ -83,9 +84,10 @@ export function encodePlaced(refs: readonly Uint8Array[], segment: number, size:
   const block = new Writer(3 * FIELD_BYTES);
   block.uint(1, segment);
   block.uint(3, size);
-  const message = new Writer(5 * FIELD_BYTES + 20 * refs.length);
+  const listed = refs.length > REFS_PER_FRAME ? Buffer.alloc(20) : Buffer.concat(refs); // an id of zeros refers the node to the stored layout
+  const message = new Writer(5 * FIELD_BYTES + listed.length);
   message.uint(1, 1);
-  if (refs.length > 0) message.bytes(4, Buffer.concat(refs));
+  if (listed.length > 0) message.bytes(4, listed);
   message.bytes(5, block.take());
   return message.take();
 }

@@ -39,11 +39,21 @@ test("calls to an actor keep their order behind a large argument", long("it star
   await mobula.shutdown();
 });
 
-test("what does not fit the store is said where it is got", async () => {
-  await testNode({ storeBytes: 32 << 20 });
-  await assert.rejects(mobula.put(new Uint8Array(64 << 20)), { code: "STORE_FULL" });
-  await assert.rejects(mobula.get(remote.sum.remote(new Float64Array(8 << 20))), { code: "STORE_FULL" });
-  assert.equal(await mobula.get(remote.square.remote(2)), 4);
+test("values that are larger than the store go to disk", async () => {
+  await testNode({ storeBytes: 4 << 20 });
+  const numbers = new Float64Array(1 << 20).fill(1);
+  assert.deepEqual(await mobula.get(await mobula.put(numbers)), numbers);
+  assert.equal(await mobula.get(remote.sum.remote(numbers)), numbers.length);
+  assert.equal(await mobula.get(remote.sum.remote(remote.ones.remote(numbers.length))), numbers.length);
+  await mobula.shutdown();
+});
+
+test("a value holds more refs than fit in a frame", long("it puts 60,000 values"), async () => {
+  await testNode();
+  const refs: mobula.Ref<number>[] = [];
+  for (let i = 0; i < 60_000; i++) refs.push(await mobula.put(i));
+  const last = (await mobula.get(await mobula.put(refs))).at(-1);
+  assert.equal(last && (await mobula.get(last)), 59_999);
   await mobula.shutdown();
 });
 

@@ -40,6 +40,6 @@ func (rt *Runtime) openRemote(ctx context.Context, remote *session.Remote, o *se
 	if err != nil {
 		return Opened{}, fmt.Errorf("read stored value: %w", err)
 	}
-	e.Refs = m.GetRefs() // The holds are on the refs in the node's list.
+	e.Refs = heldRefs(&m, e.Refs)
 	return Opened{Encoded: e}, nil
 }

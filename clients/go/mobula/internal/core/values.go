@@ -1,6 +1,7 @@
 package core
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/segment"
+	"github.com/mobula-dev/mobula/internal/wire"
 )
 
 // Put stores a value as an object.
@@ -53,7 +55,11 @@ func (rt *Runtime) discard(encoded []byte) error {
 // seal builds an encoded Value. A value that is too long to go inline is written to the object store. The caller owns the result.
 func (rt *Runtime) seal(ctx context.Context, e codec.Encoded, inline int) ([]byte, error) {
 	m := mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Refs: e.Refs}
-	if e.Size()-len(e.Refs) <= inline {
+	many := len(e.Refs) > wire.RefsPerFrame*id.ObjectSize
+	if many {
+		m.Refs = []byte(wire.RefsOmitted)
+	}
+	if e.Size()-len(e.Refs) <= inline && !many {
 		m.Meta, m.Buffers = e.Meta, e.Buffers
 	} else {
 		block, err := rt.store(ctx, e)
@@ -117,8 +123,16 @@ func (rt *Runtime) Open(encoded []byte) (Opened, error) {
 		o.Release()
 		return Opened{}, fmt.Errorf("read stored value: %w", err)
 	}
-	o.Refs = m.GetRefs() // use the node's list, because the holds are on those refs
+	o.Refs = heldRefs(&m, o.Refs)
 	return o, nil
+}
+
+// heldRefs returns the refs of a stored value. It prefers the node's list to that of the stored layout, because the holds are on those refs.
+func heldRefs(m *mobulav1.Value, stored []byte) []byte {
+	if string(m.GetRefs()) == wire.RefsOmitted {
+		return bytes.Clone(stored)
+	}
+	return m.GetRefs()
 }
 
 // awaitFinalOutput waits until the output that explains why a process exited has been printed. Many programs exit as soon as they see the error.

@@ -271,4 +271,4 @@ def set_returns(t: task_pb2.Template, returns: int | str, options: Mapping[str, 
         if limit is not None and limit > 0:
             t.options.generator_backpressure = clamp(limit)
     elif returns == "dynamic":
-        t.description = DYNAMIC
+        t.description, t.options.streaming, t.collects_items = DYNAMIC, True, True

@@ -78,7 +78,7 @@ class Entry:
         self.name: str = template.name
         self.short = template.name.rpartition(".")[2]
         self.returns = max(1, template.num_returns)
-        self.streaming = template.options.streaming
+        self.streaming = template.options.streaming and not template.collects_items
         self.backpressure = template.options.generator_backpressure
         self.dynamic = template.description == DYNAMIC
         self.portable = template.portable
@@ -185,7 +185,7 @@ def results(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) 
         count = _stream(s, entry, value, execute)
         return [_values.pack(count if entry.portable else None)]  # Ray's completed() is a ref of None
     if entry.dynamic:
-        return [_values.pack(DynamicObjectRefGenerator(_put_items(s, entry, value, execute)))]
+        return [_values.pack(DynamicObjectRefGenerator(_yield_items(s, entry, value, execute)))]
     if type(value) is GeneratorType and not (entry.portable and entry.returns == 1):  # a caller in another language gets an error
         return _first_items(entry, value, execute)
     if entry.returns == 1:
@@ -355,19 +355,27 @@ def _fulfil(future: asyncio.Future[None]) -> None:
         future.set_result(None)
 
 
-def _put_items(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) -> list[ObjectRef[Any]]:
-    """Puts the items of a generator and returns their refs. If the generator fails, the last ref has the error."""
+def _yield_items(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) -> list[ObjectRef[Any]]:
+    """Sends the items of a generator and returns their refs. If the generator fails, the last ref has the error."""
     refs: list[ObjectRef[Any]] = []
+
+    def send(packed: Packed) -> None:
+        index = len(refs) + 1
+        s.work.items.yield_item(execute, index, packed)
+        oid = execute.task_id + index.to_bytes(4, "big")
+        s.hold(oid)  # the node holds the item until the task has finished
+        refs.append(ObjectRef(oid, s))
+
     try:
         for item in value:
-            refs.append(ObjectRef(s.put(_pack(item, entry, f"item {len(refs)}")), s))
+            send(_pack(item, entry, f"item {len(refs)}"))
             if _note_cancelled(s, execute):
                 raise KeyboardInterrupt
     except Exception as e:  # from user code
         if _is_retried(entry, e):
             raise
         error = _pack_item_error(e, entry, execute, "")
-        refs.append(ObjectRef(s.put(error), s))
+        send(error)
     return refs
 
 
