@@ -69,7 +69,7 @@ func (sd *storeDriver) grant(s *session, e objectstore.Effect) {
 		return
 	}
 	s.nodeSegments.add(e.Segment, l)
-	if platform.Linux || s.noDescriptors {
+	if platform.Linux && !g.GetFile() || s.noDescriptors {
 		sd.sendGrant(s, g, nil)
 		return
 	}

@@ -98,7 +98,7 @@ func (v *values) onGrant(node *wire.Conn, payload []byte) error {
 // openGranted opens a segment that the node has created. The node runs in this process. If it has closed the session meanwhile, the
 // descriptor's number may belong to another file by now, so the name is checked.
 func openGranted(node *wire.Conn, g *mobulav1.Grant) (*os.File, error) {
-	if !platform.Linux {
+	if !platform.Linux || g.GetFile() {
 		return node.TakeFile()
 	}
 	f, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", g.GetNodeFd()), os.O_WRONLY|syscall.O_NONBLOCK, 0)

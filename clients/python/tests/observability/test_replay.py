@@ -107,7 +107,8 @@ def test_a_task_that_passes_on_a_time_limit_or_a_crash_is_not_saved(directory: P
     stuck = mobula.remote(time_limit=0.1)(lambda: time.sleep(SECONDS))
     crash = mobula.remote(max_retries=0)(lambda: os._exit(1))
     for child in (stuck, crash):
-        assert "for replay" not in error_of(mobula.remote(lambda child=child: mobula.get(child.remote())).remote())
+        caller = mobula.remote(lambda child=child: mobula.get(child.remote()))
+        assert "for replay" not in error_of(caller.remote())
     assert not directory.exists()
 
 
