@@ -312,9 +312,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		actors:    n.actors,
 		remote:    n.remote,
 	}
-	kinds := new(nodeKinds)
 	n.spillback = &spillback{
-		nodes:          kinds,
 		shared:         n.shared,
 		loop:           n.loop,
 		tracing:        n.tracing,
@@ -570,7 +568,6 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		driverRoutes:   n.driverRoutes,
 	}
 	n.watcher = &nodeWatcher{
-		kinds:   kinds,
 		renewer: n.renewer,
 		settler: n.settler,
 		shared:  n.shared,

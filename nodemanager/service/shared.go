@@ -48,6 +48,7 @@ type shared struct {
 	lifecycle *lifecycle.Machine   // retries, restarts, and the order of an actor's calls
 	resources *resource.Set        // the names of the node's resources
 	store     *objectstore.Store   // where the bytes of large values are
+	nodes     *nodeKinds           // which nodes of the cluster have accelerators
 }
 
 // A call to the control plane that fails is retried after recordRetry. The delay then doubles up to recordRetryMax.
@@ -161,6 +162,7 @@ func newShared(ctx context.Context, cfg Config) (*shared, error) {
 	cfg.StoreBytes = store.Stats().CapacityBytes
 	return &shared{
 		cfg: cfg, id: cfg.NodeID, log: cfg.Logger, tracer: cfg.Tracer, cpus: max(1, cfg.CPUs), labels: nodeLabels(cfg), ctx: ctx, started: time.Now(),
+		nodes:  new(nodeKinds),
 		limits: limits, dir: ownership.New(newSeed()), sched: sched, resources: set, store: store, dialFailures: make(chan id.Node, suspectsMax),
 		lifecycle: lifecycle.New(lifecycle.Config{
 			Scheduler: sched, OOMRetry: oomRetryPolicy(cfg.Memory), LeftoverCallGrace: int64(limits.cancel), StoreBytes: cfg.StoreBytes, NewExtra: newExtras,

@@ -43,8 +43,6 @@ type spillback struct {
 
 	drainer drainListener
 
-	nodes *nodeKinds // nodeWatcher keeps it current
-
 	// Scratch messages are reused, so that frequent frames need no allocation.
 	scratchSubmit mobulav1.Submit
 	scratchValue  mobulav1.Value

@@ -23,7 +23,6 @@ type nodeWatcher struct {
 	groups  *groupDirectory
 	settler *deathSettler
 	renewer *holdRenewer
-	kinds   *nodeKinds
 }
 
 // run watches the nodes until this node closes, and opens the watch again whenever it fails.
@@ -72,7 +71,7 @@ func (nw *nodeWatcher) apply(events []*mobulav1.RecordEvent, complete bool) {
 		copy(node[:], e.GetKey().GetId())
 		r := e.GetRecord().GetNode()
 		nw.groups.onNodeRecord(node, r)
-		nw.kinds.onRecord(node, r)
+		nw.nodes.onRecord(node, r)
 		if records[node] = r; e.GetType() == mobulav1.EventType_EVENT_TYPE_DELETE {
 			nw.peers.forgetDeaths(func(other id.Node) bool { return other == node })
 		} else if deaths.Through(r) > 0 {
