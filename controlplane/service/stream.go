@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -37,7 +38,7 @@ func (h *Handler) WatchRecords(req *mobulav1.WatchRecordsRequest, stream grpc.Se
 	if req.GetShard() >= uint32(len(views)) || (req.Shard == nil && len(views) > 1) {
 		return status.Errorf(codes.InvalidArgument, "the table is in shards 0 to %d: name one of them", len(views)-1)
 	}
-	w := &watch{store: h.store, shard: h.store.Local()[req.GetShard()], stream: stream, key: req.GetPrefix(), prefix: prefix}
+	w := &watch{handler: h, shard: h.store.Local()[req.GetShard()], stream: stream, key: req.GetPrefix(), prefix: prefix}
 	if w.at, w.told = req.GetAfterRevision(), req.GetAfterRevision(); w.at == 0 {
 		v := views[req.GetShard()]
 		if req.GetIncludeExisting() {
@@ -57,13 +58,13 @@ func (h *Handler) WatchRecords(req *mobulav1.WatchRecordsRequest, stream grpc.Se
 
 // watch is one open watch.
 type watch struct {
-	store  Store
-	shard  shardcore.Local
-	stream grpc.ServerStreamingServer[mobulav1.WatchRecordsResponse]
-	key    *mobulav1.RecordKey
-	prefix string
-	at     uint64 // Everything up to this revision was sent, if it matched.
-	told   uint64 // The revision that the client was told last.
+	handler *Handler
+	shard   shardcore.Local
+	stream  grpc.ServerStreamingServer[mobulav1.WatchRecordsResponse]
+	key     *mobulav1.RecordKey
+	prefix  string
+	at      uint64 // Everything up to this revision was sent, if it matched.
+	told    uint64 // The revision that the client was told last.
 }
 
 func (w *watch) send(resp *mobulav1.WatchRecordsResponse) error {
@@ -97,7 +98,7 @@ func (w *watch) sendExisting(v *state.View) error {
 
 // follow sends changes as they happen.
 func (w *watch) follow(ctx context.Context) error {
-	for {
+	for idle := false; ; {
 		changed := w.shard.Changed()
 		events, next, err := w.shard.Changes(w.at, w.key.GetTable(), w.prefix, pieceBytes)
 		if errors.Is(err, shardcore.ErrForgotten) {
@@ -106,19 +107,19 @@ func (w *watch) follow(ctx context.Context) error {
 		if err != nil {
 			return Status(err)
 		}
-		moved := next > w.at
 		if len(events) > 0 || next-w.told >= bookmarkEvery {
 			if err := w.sendEvents(events, next); err != nil {
 				return err
 			}
 		}
-		w.at = next
-		if moved {
+		if w.at = next; len(events) > 0 { // There may be more than one piece.
+			idle = false
 			continue
 		}
-		if err := wait(ctx, w.store, changed); err != nil {
+		if err := w.handler.wait(ctx, changed, idle); err != nil {
 			return err
 		}
+		idle = true
 	}
 }
 
@@ -139,10 +140,18 @@ func (w *watch) sendEvents(events []*mobulav1.RecordEvent, upTo uint64) error {
 	return w.send(&mobulav1.WatchRecordsResponse{Events: events[first:], Revision: upTo})
 }
 
-// wait waits for the next change, or returns the status with which the stream ends.
-func wait(ctx context.Context, s Store, changed <-chan struct{}) error {
+// Every entry of the log wakes every stream, although few entries concern it. So a stream that was woken in vain pauses for idlePausePerStream
+// times the number of open streams. Idle streams then cost the same in a cluster of any size. A pause below idlePauseMin is left out.
+const idlePausePerStream, idlePauseMin = 50 * time.Microsecond, 2 * time.Millisecond
+
+// wait waits for the next change, or returns the status with which the stream ends. idle says that the last change has not concerned the stream.
+func (h *Handler) wait(ctx context.Context, changed <-chan struct{}, idle bool) error {
+	s := h.store
 	if err := s.Err(); err != nil {
 		return Status(err)
+	}
+	if pause := time.Duration(h.streams.Load()) * idlePausePerStream; idle && pause >= idlePauseMin {
+		time.Sleep(pause)
 	}
 	select {
 	case <-changed:
@@ -165,7 +174,8 @@ func (h *Handler) WatchEffects(req *mobulav1.WatchEffectsRequest, stream grpc.Se
 		return Status(err)
 	}
 	var sent [state.MaxShards]uint64
-	for {
+	for woken := false; ; woken = true {
+		before := sent
 		// In this order, or a change in between would go unnoticed until the next one.
 		changed := h.store.Local()[0].Changed()
 		shards := h.store.Local()
@@ -182,7 +192,7 @@ func (h *Handler) WatchEffects(req *mobulav1.WatchEffectsRequest, stream grpc.Se
 				sent[i] = piece[len(piece)-1].GetId()
 			}
 		}
-		if err := wait(stream.Context(), h.store, changed); err != nil {
+		if err := h.wait(stream.Context(), changed, woken && sent == before); err != nil {
 			return err
 		}
 	}
