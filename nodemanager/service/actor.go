@@ -56,7 +56,7 @@ type actorSpec struct {
 // actorPlacement is the state of an actor whose owner and host are different nodes.
 type actorPlacement struct {
 	host     peerref.Ref // on the owner: the latest host whose link has closed
-	away     bool        // on the owner: the latest constructor was sent to another node
+	away     id.Node     // on the owner: the node to which the latest constructor was sent; zero if it has stayed here
 	spared   bool        // on the owner: the host was drained or has not got the constructor, so the next restart does not count
 	kill     bool        // on the owner: a kill that allows a restart waits for the host
 	claiming bool        // on the host: this node has asked to become the owner
@@ -168,8 +168,11 @@ func (a *actor) noteHost(host peerref.Ref) { a.placement.host = host }
 // noteHostLost notes whether the restart after the loss of the host is not counted. That restart also replaces a kill that has waited.
 func (a *actor) noteHostLost(spared bool) { a.placement.spared, a.placement.kill = spared, false }
 
-// noteAway notes whether the actor's latest constructor runs on another node.
-func (a *actor) noteAway(away bool) { a.placement.away = away }
+// noteAway notes the other node that has got the actor's latest constructor, or the zero id.
+func (a *actor) noteAway(host id.Node) { a.placement.away = host }
+
+// isAway reports whether the owner has sent the latest constructor to another node.
+func (a *actor) isAway() bool { return a.placement.away != id.Node{} }
 
 // delayKill makes a kill that allows a restart wait until the actor's host is found.
 func (a *actor) delayKill() { a.placement.kill = true }

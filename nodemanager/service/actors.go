@@ -249,7 +249,7 @@ func (ab *actorTable) releaseHandle(a *actor) {
 func (ab *actorTable) onCreated(a *actor, w *worker) {
 	a.lastWorker, w.hosted = w, w.hosting(ab.shared, a.id)
 	a.Lane().Record = a
-	a.noteAway(false)
+	a.noteAway(id.Node{})
 	ab.recordAlive(a)
 	ab.durable.persist(a)
 }
@@ -309,7 +309,7 @@ func (ab *actorTable) restart(a *actor) {
 		return
 	}
 	prepareRestartHint(ab.loop, a)
-	a.noteAway(false)
+	a.noteAway(id.Node{})
 	ab.lifecycle.ScheduleRestart(&a.Actor, &ab.tasks.newRestart(a).Task, ab.loop.now())
 }
 

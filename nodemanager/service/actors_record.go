@@ -17,7 +17,7 @@ func (ab *actorTable) reportDeath(a *actor, death *mobulav1.ErrorValue) {
 	if a.wasDeclined() {
 		ab.handover.release(a)
 	}
-	if ab.loop.closing() && (a.ownerMayRestart() || a.placement.away && !a.killed) { // In the second case, the host becomes the owner.
+	if ab.loop.closing() && (a.ownerMayRestart() || a.isAway() && !a.killed) { // In the second case, the host becomes the owner.
 		a.leaveDeathToPeer()
 	}
 	if a.deathRecordedByPeer {
@@ -31,14 +31,21 @@ func (ab *actorTable) reportDeath(a *actor, death *mobulav1.ErrorValue) {
 	}
 	switch {
 	case a.LivesRemotely():
-		if a.Movable() { // Otherwise the loss of the host would make the control plane wait for this node to restart the actor.
+		if a.Movable() && !ab.endsWithItsJob(a) { // Otherwise the loss of the host would make the control plane wait for this node to restart the actor.
 			ab.handover.release(a)
 		}
-	case a.placement.away && (a.killed || death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED): // The kill may not reach the host.
+	case a.isAway() && (a.killed || death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED): // The kill may not reach the host.
 		ab.peering.recordKill(ab.kills, a.id, ab.durable.forget)
 	default:
 		ab.recordDeath(a, death, true)
 	}
+}
+
+// endsWithItsJob reports whether the exit of the driver, which this node has seen, ends an actor's record. That exit first drops the driver's
+// handles, and only then ends the job.
+func (ab *actorTable) endsWithItsJob(a *actor) bool {
+	j := a.job
+	return !a.OutlivesDriver() && (j.Ended() || j.Driverless() || j.driverLink == nil && j.driver != nil && ab.loop.session(j.driver.id) == nil)
 }
 
 // isDeclinedBy reports whether an actor has died on this node only because the node could not start it. Its owner then creates it elsewhere.

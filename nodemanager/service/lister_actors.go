@@ -65,6 +65,9 @@ func (ls *lister) actorNode(a *actor) *mobulav1.NodeRef {
 			return &mobulav1.NodeRef{NodeId: bytes.Clone(l.node[:])}
 		}
 	}
+	if a.State() == lifecycle.Dead && a.isAway() {
+		return &mobulav1.NodeRef{NodeId: bytes.Clone(a.placement.away[:])}
+	}
 	return ls.nodeRef()
 }
 

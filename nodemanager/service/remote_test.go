@@ -370,3 +370,20 @@ func TestAnActorThatIsDeadAtAnotherNodeIsDeadForItsOwner(t *testing.T) {
 	here.quiescent()
 	there.quiescent()
 }
+
+func TestTheOwnerListsADeadActorOnTheNodeThatHasRunIt(t *testing.T) {
+	t.Parallel()
+	here, there := openBoth(t)
+	d := here.driver()
+	actor := d.submit(d.template(anActor, options(func(o *mobulav1.Options) { o.NumCpus, o.Resources = new(int64), map[string]int64{"far": unit} })))
+	host := there.worker()
+	host.done(host.executes(actor), "made")
+	d.result(actor, 0)
+	here.locked(func(n *Node) {
+		a := n.actors.byID[id.Actor(actor.TaskId)]
+		n.actors.kill(a, &mobulav1.KillActor{NoRestart: true})
+		if r := n.lister.actorRow(a).GetRecord(); r.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD || id.Node(r.GetNode().GetNodeId()) != there.n.id {
+			t.Errorf("the row has the record %v", r)
+		}
+	})
+}

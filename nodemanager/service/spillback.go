@@ -174,7 +174,7 @@ func (sb *spillback) forward(l *link, t *task) {
 	m.Sequence, m.Template, m.CallSite, m.Parent = l.sequence, sb.templateNumber(l, t.tmpl), 0, 0
 	m.OutlivesDriver, m.Attempts = !t.StopsWithDriver(), nil
 	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
-		t.actor().noteAway(true)
+		t.actor().noteAway(l.node)
 		m.Incarnation, m.Spared = t.Actor().Incarnation(), t.Actor().UncountedRestarts()
 	} else if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.Attempt() > 1 {
 		m.Attempts = sb.lifecycle.Routing().Attempts(&t.Task)
