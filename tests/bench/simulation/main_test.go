@@ -23,10 +23,13 @@ func TestASmallSimulationPrintsEveryRow(t *testing.T) {
 	t.Parallel()
 	long.Test(t, "it starts nine processes")
 	var out strings.Builder
-	requestsAtDeath := 0.0
+	requestsAtDeath, commandsAtEnd := 0.0, 0.0
 	record := func(c sample.Cell) error {
 		if c.Case == "One node dies" && c.Unit == "" {
 			requestsAtDeath += c.Values[0]
+		}
+		if c.Case == "All jobs end" && c.Column == "Commands" {
+			commandsAtEnd = c.Values[0]
 		}
 		_, err := fmt.Fprintln(&out, c.Table, c.Case, c.Column, c.Values)
 		return err
@@ -38,6 +41,9 @@ func TestASmallSimulationPrintsEveryRow(t *testing.T) {
 		if !strings.Contains(out.String(), row) {
 			t.Errorf("the row %q is missing in:\n%s", row, &out)
 		}
+	}
+	if jobs := sizesOf(true).jobs.jobs; commandsAtEnd != float64(jobs) {
+		t.Errorf("the end of %d jobs has caused %v commands", jobs, commandsAtEnd)
 	}
 	if requestsAtDeath == 0 || requestsAtDeath > 6*actorsPerLink { // One request of each of the 64 nodes would exceed that.
 		t.Errorf("the death of a node with %d actors has caused %v requests", actorsPerLink, requestsAtDeath)
