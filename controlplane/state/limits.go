@@ -57,6 +57,7 @@ const (
 //     It adds ClaimActor. An actor is inherited only once it is recorded as lost, and the loss of a node that has not started an actor uses no
 //     restart.
 //   - Version 5 lets a lost durable actor wait in its job, offers it to the nodes, and deletes the spec of any other dead actor.
+//     It adds LineageRecord.owner, and evicts the lineage of dead nodes from a full table.
 const EntryVersion = 5
 
 // idSize is the length of node, job, actor, task, worker and client ids.

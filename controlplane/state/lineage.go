@@ -1,10 +1,18 @@
 package state
 
-import mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+import (
+	"strings"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+)
 
 // sweepPerEntry is how many lineage records of ended jobs go with each entry of the log. A job may leave a million behind, and
 // dropping them at once would hold everybody up; an entry may add no more than MaxBatch a command, so the sweep keeps up.
 const sweepPerEntry = 4 * MaxBatch
+
+// takeoverTime is how long the lineage of a dead node is safe from eviction. Its holders take its objects over long before that.
+const takeoverTime = 10 * time.Minute
 
 // putLineage records lineage, all of it or none.
 func (s *State) putLineage(c *mobulav1.PutLineage) *mobulav1.CommandResult {
@@ -23,8 +31,14 @@ func (s *State) putLineage(c *mobulav1.PutLineage) *mobulav1.CommandResult {
 			bytes += lineageSize(r)
 		}
 	}
-	if bytes > s.limits.GetLineageBytes() {
-		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "lineage would take %d bytes, the limit is %d", bytes, s.limits.GetLineageBytes())
+	if limit := s.limits.GetLineageBytes(); bytes > limit {
+		victims := evictable(s, bytes-limit)
+		if victims == nil {
+			return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, "lineage would take %d bytes, the limit is %d", bytes, limit)
+		}
+		for _, task := range victims {
+			s.dropLineage(task)
+		}
 	}
 	for _, r := range c.GetRecords() {
 		if task := string(r.GetTaskId()); added[task] {
@@ -34,6 +48,36 @@ func (s *State) putLineage(c *mobulav1.PutLineage) *mobulav1.CommandResult {
 		}
 	}
 	return ok()
+}
+
+// evictable returns records of nodes that have long been dead, which free some bytes together. It returns nil if there are too few. Nobody deletes
+// such records, so they would fill the table during a long job on machines that come and go.
+func evictable(s *State, bytes uint64) (tasks []string) {
+	for from, more := "", true; more; {
+		more = false
+		for key := range s.lineageByOwner.from(from) {
+			owner, task := key[:len(key)-idSize], key[len(key)-idSize:]
+			r, _ := s.lineage.get(task)
+			if !isLongDead(s, r.GetOwner()) {
+				from, more = owner+strings.Repeat("\xff", idSize+1), true // It skips the other records of that owner.
+				break
+			}
+			if tasks = append(tasks, task); lineageSize(r) >= bytes {
+				return tasks
+			}
+			bytes -= lineageSize(r)
+		}
+	}
+	return nil
+}
+
+// isLongDead reports whether an epoch of a node has ended more than takeoverTime ago, or so long ago that its record is gone.
+func isLongDead(s *State, node *mobulav1.NodeRef) bool {
+	r, exists := s.nodes.get(string(node.GetNodeId()))
+	if r.GetRef().GetEpoch() > node.GetEpoch() {
+		return s.now-r.GetRegisteredUnixNs() > int64(takeoverTime)
+	}
+	return !exists || dead(r) && s.now-r.GetEndedUnixNs() > int64(takeoverTime)
 }
 
 // deleteLineage drops lineage.

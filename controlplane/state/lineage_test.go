@@ -34,3 +34,42 @@ func TestLineageOfAnEndedJobIsSwept(t *testing.T) {
 		t.Errorf("%d lineage records are left, want that of the other job", got)
 	}
 }
+
+func TestAFullTableEvictsTheLineageOfNodesThatHaveLongBeenDead(t *testing.T) {
+	t.Parallel()
+	owned := func(node int, tasks ...int) *mobulav1.Command {
+		c := putLineage(10, tasks...)
+		for _, record := range c.GetPutLineage().GetRecords() {
+			record.Owner = ref(node, 1)
+		}
+		return c
+	}
+	r := newRig(t)
+	r.ok(setLimits(func(l *mobulav1.StateLimits) {
+		l.LineageBytes = 5 * lineageSize(putLineage(10, 1).GetPutLineage().GetRecords()[0])
+	}))
+	for node := 1; node <= 4; node++ {
+		r.ok(register(node, 1))
+	}
+	r.ok(startJob(10, 1, 1))
+	r.ok(owned(1, 1, 2))
+	r.ok(owned(2, 3))
+	r.ok(owned(3, 4))
+	r.ok(owned(4, 5))
+	r.ok(nodeDead(2, 1))
+	r.ok(register(4, 2))
+	r.want(codeLimit, owned(1, 6))
+	r = r.restore()
+	r.now += 2 * int64(takeoverTime)
+	r.ok(nodeDead(3, 1))
+	r.want(codeLimit, owned(1, 6, 7, 8))
+	if !r.s.lineage.has(string(id16(3))) {
+		t.Error("a refused command has evicted a record")
+	}
+	r.ok(owned(1, 6, 7))
+	for task, want := range map[int]bool{1: true, 2: true, 3: false, 4: true, 5: false, 6: true, 7: true} {
+		if r.s.lineage.has(string(id16(task))) != want {
+			t.Errorf("the table has the record %d: %v", task, !want)
+		}
+	}
+}

@@ -17,6 +17,7 @@ type indexes struct {
 	liveActorsByNode tree[struct{}] // node epoch, actor
 	liveJobsByNode   tree[struct{}] // node epoch, job
 	lineageByJob     tree[struct{}] // job, task
+	lineageByOwner   tree[struct{}] // node epoch, task; records before version 5 have no owner
 	idleClients      tree[struct{}] // last batch, client
 	deadNodes        tree[struct{}] // revision of the end, node
 	endedJobs        tree[struct{}] // revision of the end, job that is not open
@@ -136,6 +137,7 @@ func (s *State) setLineage(r *mobulav1.LineageRecord) {
 	s.dropLineage(string(r.GetTaskId()))
 	s.lineage.set(string(r.GetTaskId()), r)
 	s.lineageByJob.set(string(r.GetJobId())+string(r.GetTaskId()), struct{}{})
+	index(&s.lineageByOwner, epochKey(r.GetOwner())+string(r.GetTaskId()), r.GetOwner() != nil)
 	s.lineageBytes += lineageSize(r)
 }
 
@@ -147,6 +149,7 @@ func (s *State) dropLineage(task string) bool {
 	}
 	s.lineage.delete(task)
 	s.lineageByJob.delete(string(r.GetJobId()) + task)
+	s.lineageByOwner.delete(epochKey(r.GetOwner()) + task)
 	s.lineageBytes -= lineageSize(r)
 	return true
 }

@@ -217,6 +217,9 @@ func validatePutLineage(c *mobulav1.PutLineage) error {
 		if err := first(checkID("task_id", r.GetTaskId()), checkID("job_id", r.GetJobId())); err != nil {
 			return err
 		}
+		if r.GetOwner() != nil && len(r.GetOwner().GetNodeId()) != idSize {
+			return invalid("the owner of a lineage record must have an id of %d bytes", idSize)
+		}
 		if len(r.GetSpec()) > MaxLineageSpec {
 			return invalid("lineage spec has %d bytes, the limit is %d", len(r.GetSpec()), MaxLineageSpec)
 		}

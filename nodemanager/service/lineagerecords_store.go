@@ -34,25 +34,25 @@ func (lr *lineageRecords) key() ownertransfer.Key { return ownertransfer.Key{Own
 // queuePut queues the pieces of a record for the control plane.
 func (lr *lineageRecords) queuePut(j *job, oid id.Object, encoded []byte) {
 	for key, piece := range lr.key().Pieces(oid, encoded) {
-		lr.queueEntry(j, key, piece)
+		lr.queueEntry(j, lr.nodeRef(), key, piece)
 	}
 }
 
 // queueEntry queues one entry of the lineage table. It adds the entry to the last queued command if that has room.
-func (lr *lineageRecords) queueEntry(j *job, key, value []byte) {
+func (lr *lineageRecords) queueEntry(j *job, owner *mobulav1.NodeRef, key, value []byte) {
 	lr.jobs.recordRemoteStart(j)
 	c := lr.recorder.Last().GetPutLineage()
 	if c == nil || len(c.Records) == ownertransfer.BatchPieces || id.Job(c.Records[0].GetJobId()) != j.id {
 		c = new(mobulav1.PutLineage)
 		lr.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_PutLineage{PutLineage: c}}, nil)
 	}
-	c.Records = append(c.Records, &mobulav1.LineageRecord{TaskId: key, JobId: j.id[:], Spec: value})
+	c.Records = append(c.Records, &mobulav1.LineageRecord{TaskId: key, JobId: j.id[:], Spec: value, Owner: owner})
 }
 
-// claim asks to become the owner of an object of a lost node. The claim lasts as long as job j.
-func (lr *lineageRecords) claim(j *job, lost id.Node, oid id.Object) {
+// claim asks to become the owner of an object of a lost node. The claim lasts as long as job j, unless a full table evicts it.
+func (lr *lineageRecords) claim(j *job, lost peerref.Ref, oid id.Object) {
 	self := peerref.Ref{Node: lr.id, Address: lr.cfg.NetworkAddress, Epoch: lr.cfg.Epoch}
-	lr.queueEntry(j, ownertransfer.Key{Owner: lost}.Claim(oid), mustEncode(self.Encode()))
+	lr.queueEntry(j, lost.Record(), ownertransfer.Key{Owner: lost.Node}.Claim(oid), mustEncode(self.Encode()))
 }
 
 // winners returns the new owners of some objects of a lost node, once this node's claims are committed. A claim for an object comes before one

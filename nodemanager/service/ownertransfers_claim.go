@@ -161,7 +161,7 @@ func (oc *objectClaimer) claim(x *ownerSearch, loaded bool) (unknown []id.Object
 		case oc.dir.Lookup(o.ID) != o:
 		case x.actors[o.ID] == nil && (v != nil && !isLossError(v) || !isBorrowed(o)):
 			if !x.job.Ended() && !x.job.isNodeJob() {
-				oc.lineageRecords.claim(x.job, x.latest().Node, o.ID)
+				oc.lineageRecords.claim(x.job, x.latest(), o.ID)
 			}
 		case ownerLost(o):
 			unknown = append(unknown, o.ID)
@@ -210,7 +210,7 @@ func (oc *objectClaimer) claimRecord(x *ownerSearch, all ownertransfer.Loaded, o
 	if all.IsActor(oid) {
 		oc.claimActor(x.transfer, x.actors[oid])
 	} else if len(r.GetSubmit()) > 0 {
-		oc.lineageRecords.claim(x.job, x.latest().Node, oid.Task().Object(0))
+		oc.lineageRecords.claim(x.job, x.latest(), oid.Task().Object(0))
 	}
 	owners := peersByObject(r.GetOwners())
 	for encoded := range slices.Chunk(r.GetNeeds(), id.ObjectSize) {

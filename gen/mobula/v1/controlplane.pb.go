@@ -2820,7 +2820,9 @@ type LineageRecord struct {
 	// The job, 16 bytes; its lineage is deleted soon after it finishes.
 	JobId []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// The piece; at most 4 KiB. The control plane does not read it.
-	Spec          []byte `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
+	Spec []byte `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
+	// The owner that has written it, or the lost owner that a claim concerns. Some minutes after that node's death, a full table evicts the record.
+	Owner         *NodeRef `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2872,6 +2874,13 @@ func (x *LineageRecord) GetJobId() []byte {
 func (x *LineageRecord) GetSpec() []byte {
 	if x != nil {
 		return x.Spec
+	}
+	return nil
+}
+
+func (x *LineageRecord) GetOwner() *NodeRef {
+	if x != nil {
+		return x.Owner
 	}
 	return nil
 }
@@ -8424,11 +8433,12 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12(\n" +
 	"\x05owner\x18\x03 \x01(\v2\x12.mobula.v1.NodeRefR\x05owner\x12!\n" +
 	"\fbundle_nodes\x18\x04 \x03(\fR\vbundleNodes\x12U\n" +
-	"\x16request_with_selectors\x18\x05 \x01(\v2\x1f.mobula.v1.CreatePlacementGroupR\x14requestWithSelectors\"S\n" +
+	"\x16request_with_selectors\x18\x05 \x01(\v2\x1f.mobula.v1.CreatePlacementGroupR\x14requestWithSelectors\"}\n" +
 	"\rLineageRecord\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\fR\x06taskId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12\x12\n" +
-	"\x04spec\x18\x03 \x01(\fR\x04spec\"\x8e\f\n" +
+	"\x04spec\x18\x03 \x01(\fR\x04spec\x12(\n" +
+	"\x05owner\x18\x04 \x01(\v2\x12.mobula.v1.NodeRefR\x05owner\"\x8e\f\n" +
 	"\aCommand\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12>\n" +
 	"\rregister_node\x18\x02 \x01(\v2\x17.mobula.v1.RegisterNodeH\x00R\fregisterNode\x125\n" +
@@ -9063,142 +9073,143 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	102, // 37: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
 	13,  // 38: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
 	102, // 39: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
-	33,  // 40: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
-	34,  // 41: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
-	35,  // 42: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
-	36,  // 43: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
-	37,  // 44: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
-	38,  // 45: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
-	39,  // 46: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
-	40,  // 47: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
-	41,  // 48: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
-	42,  // 49: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
-	43,  // 50: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
-	44,  // 51: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
-	47,  // 52: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
-	48,  // 53: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
-	49,  // 54: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
-	51,  // 55: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
-	55,  // 56: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
-	56,  // 57: mobula.v1.Command.split:type_name -> mobula.v1.Split
-	57,  // 58: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
-	58,  // 59: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
-	46,  // 60: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
-	27,  // 61: mobula.v1.Command.create_group:type_name -> mobula.v1.GroupRecord
-	27,  // 62: mobula.v1.Command.update_group:type_name -> mobula.v1.GroupRecord
-	29,  // 63: mobula.v1.Command.answer_group:type_name -> mobula.v1.GroupAnswer
-	45,  // 64: mobula.v1.Command.claim_actor:type_name -> mobula.v1.ClaimActor
-	13,  // 65: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
-	15,  // 66: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
-	17,  // 67: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
-	13,  // 68: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
-	13,  // 69: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
-	14,  // 70: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
-	100, // 71: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
-	13,  // 72: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
-	3,   // 73: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
-	14,  // 74: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
-	13,  // 75: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
-	13,  // 76: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
-	14,  // 77: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
-	22,  // 78: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
-	9,   // 79: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
-	10,  // 80: mobula.v1.ClaimActor.kind:type_name -> mobula.v1.ClaimActor.Kind
-	13,  // 81: mobula.v1.ClaimActor.node:type_name -> mobula.v1.NodeRef
-	13,  // 82: mobula.v1.ClaimActor.previous_owner:type_name -> mobula.v1.NodeRef
-	13,  // 83: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
-	31,  // 84: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
-	13,  // 85: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
-	50,  // 86: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
-	5,   // 87: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
-	52,  // 88: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
-	54,  // 89: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
-	53,  // 90: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
-	70,  // 91: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
-	12,  // 92: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
-	50,  // 93: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
-	6,   // 94: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
-	32,  // 95: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
-	13,  // 96: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
-	59,  // 97: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
-	60,  // 98: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
-	13,  // 99: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
-	64,  // 100: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
-	65,  // 101: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
-	66,  // 102: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
-	29,  // 103: mobula.v1.Effect.group_answer:type_name -> mobula.v1.GroupAnswer
-	59,  // 104: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
-	50,  // 105: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
-	53,  // 106: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
-	69,  // 107: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
-	12,  // 108: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
-	67,  // 109: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
-	68,  // 110: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
-	63,  // 111: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
-	71,  // 112: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	80,  // 113: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
-	60,  // 114: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	61,  // 115: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
-	7,   // 116: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	11,  // 117: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
-	12,  // 118: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
-	7,   // 119: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	11,  // 120: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	12,  // 121: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
-	11,  // 122: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	80,  // 123: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
-	8,   // 124: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
-	11,  // 125: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
-	12,  // 126: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
-	13,  // 127: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	63,  // 128: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	50,  // 129: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
-	13,  // 130: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
-	15,  // 131: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
-	13,  // 132: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
-	15,  // 133: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
-	17,  // 134: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	89,  // 135: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
-	13,  // 136: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
-	13,  // 137: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	91,  // 138: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	103, // 139: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	15,  // 140: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	17,  // 141: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
-	89,  // 142: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	95,  // 143: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
-	13,  // 144: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
-	15,  // 145: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
-	13,  // 146: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	72,  // 147: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	74,  // 148: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	76,  // 149: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	78,  // 150: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	81,  // 151: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	83,  // 152: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	85,  // 153: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	87,  // 154: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	90,  // 155: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	93,  // 156: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	96,  // 157: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	98,  // 158: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	73,  // 159: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	75,  // 160: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	77,  // 161: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	79,  // 162: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	82,  // 163: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	84,  // 164: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	86,  // 165: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	88,  // 166: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	92,  // 167: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	94,  // 168: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	97,  // 169: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	99,  // 170: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
-	159, // [159:171] is the sub-list for method output_type
-	147, // [147:159] is the sub-list for method input_type
-	147, // [147:147] is the sub-list for extension type_name
-	147, // [147:147] is the sub-list for extension extendee
-	0,   // [0:147] is the sub-list for field type_name
+	13,  // 40: mobula.v1.LineageRecord.owner:type_name -> mobula.v1.NodeRef
+	33,  // 41: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
+	34,  // 42: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
+	35,  // 43: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
+	36,  // 44: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
+	37,  // 45: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
+	38,  // 46: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
+	39,  // 47: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
+	40,  // 48: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
+	41,  // 49: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
+	42,  // 50: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
+	43,  // 51: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
+	44,  // 52: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
+	47,  // 53: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
+	48,  // 54: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
+	49,  // 55: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
+	51,  // 56: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
+	55,  // 57: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
+	56,  // 58: mobula.v1.Command.split:type_name -> mobula.v1.Split
+	57,  // 59: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
+	58,  // 60: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
+	46,  // 61: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
+	27,  // 62: mobula.v1.Command.create_group:type_name -> mobula.v1.GroupRecord
+	27,  // 63: mobula.v1.Command.update_group:type_name -> mobula.v1.GroupRecord
+	29,  // 64: mobula.v1.Command.answer_group:type_name -> mobula.v1.GroupAnswer
+	45,  // 65: mobula.v1.Command.claim_actor:type_name -> mobula.v1.ClaimActor
+	13,  // 66: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
+	15,  // 67: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
+	17,  // 68: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
+	13,  // 69: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
+	13,  // 70: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
+	14,  // 71: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
+	100, // 72: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
+	13,  // 73: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
+	3,   // 74: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
+	14,  // 75: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
+	13,  // 76: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
+	13,  // 77: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
+	14,  // 78: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
+	22,  // 79: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
+	9,   // 80: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
+	10,  // 81: mobula.v1.ClaimActor.kind:type_name -> mobula.v1.ClaimActor.Kind
+	13,  // 82: mobula.v1.ClaimActor.node:type_name -> mobula.v1.NodeRef
+	13,  // 83: mobula.v1.ClaimActor.previous_owner:type_name -> mobula.v1.NodeRef
+	13,  // 84: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
+	31,  // 85: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
+	13,  // 86: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
+	50,  // 87: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
+	5,   // 88: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
+	52,  // 89: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
+	54,  // 90: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
+	53,  // 91: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
+	70,  // 92: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
+	12,  // 93: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
+	50,  // 94: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
+	6,   // 95: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
+	32,  // 96: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
+	13,  // 97: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
+	59,  // 98: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
+	60,  // 99: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
+	13,  // 100: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
+	64,  // 101: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
+	65,  // 102: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
+	66,  // 103: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
+	29,  // 104: mobula.v1.Effect.group_answer:type_name -> mobula.v1.GroupAnswer
+	59,  // 105: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
+	50,  // 106: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
+	53,  // 107: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
+	69,  // 108: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
+	12,  // 109: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
+	67,  // 110: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
+	68,  // 111: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
+	63,  // 112: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
+	71,  // 113: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
+	80,  // 114: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
+	60,  // 115: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	61,  // 116: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	7,   // 117: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	11,  // 118: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
+	12,  // 119: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
+	7,   // 120: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	11,  // 121: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	12,  // 122: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
+	11,  // 123: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	80,  // 124: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	8,   // 125: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
+	11,  // 126: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
+	12,  // 127: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
+	13,  // 128: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
+	63,  // 129: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	50,  // 130: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	13,  // 131: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
+	15,  // 132: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
+	13,  // 133: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
+	15,  // 134: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
+	17,  // 135: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
+	89,  // 136: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	13,  // 137: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
+	13,  // 138: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
+	91,  // 139: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	103, // 140: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	15,  // 141: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
+	17,  // 142: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
+	89,  // 143: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	95,  // 144: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	13,  // 145: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
+	15,  // 146: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
+	13,  // 147: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
+	72,  // 148: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	74,  // 149: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	76,  // 150: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	78,  // 151: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	81,  // 152: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	83,  // 153: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	85,  // 154: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	87,  // 155: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	90,  // 156: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	93,  // 157: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	96,  // 158: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	98,  // 159: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	73,  // 160: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	75,  // 161: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	77,  // 162: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	79,  // 163: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	82,  // 164: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	84,  // 165: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	86,  // 166: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	88,  // 167: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	92,  // 168: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	94,  // 169: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	97,  // 170: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	99,  // 171: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	160, // [160:172] is the sub-list for method output_type
+	148, // [148:160] is the sub-list for method input_type
+	148, // [148:148] is the sub-list for extension type_name
+	148, // [148:148] is the sub-list for extension extendee
+	0,   // [0:148] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_controlplane_proto_init() }

@@ -506,14 +506,16 @@ class DetachedGroup(_message.Message):
     def __init__(self, request: _Optional[_Union[_session_pb2.CreatePlacementGroup, _Mapping]] = ..., namespace: _Optional[str] = ..., owner: _Optional[_Union[NodeRef, _Mapping]] = ..., bundle_nodes: _Optional[_Iterable[bytes]] = ..., request_with_selectors: _Optional[_Union[_session_pb2.CreatePlacementGroup, _Mapping]] = ...) -> None: ...
 
 class LineageRecord(_message.Message):
-    __slots__ = ("task_id", "job_id", "spec")
+    __slots__ = ("task_id", "job_id", "spec", "owner")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
+    OWNER_FIELD_NUMBER: _ClassVar[int]
     task_id: bytes
     job_id: bytes
     spec: bytes
-    def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., spec: _Optional[bytes] = ...) -> None: ...
+    owner: NodeRef
+    def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., spec: _Optional[bytes] = ..., owner: _Optional[_Union[NodeRef, _Mapping]] = ...) -> None: ...
 
 class Command(_message.Message):
     __slots__ = ("sequence", "register_node", "drain_node", "mark_node_dead", "start_job", "finish_job", "create_actor", "mark_actor_alive", "mark_actor_dead", "end_actor", "put_functions", "put_key", "delete_key", "put_lineage", "delete_lineage", "ack_effects", "set_limits", "set_layout", "split", "adopt", "mirror", "inherit_actor", "create_group", "update_group", "answer_group", "keep_group", "remove_group", "claim_actor")
