@@ -75,7 +75,9 @@ func (ad *adopter) getActor(s *session, q *mobulav1.GetActor, r *mobulav1.Reply)
 // awaitEarlierCalls returns when calls of s cannot overtake those of the previous session.
 func (ad *adopter) awaitEarlierCalls(ctx context.Context, s *session, handle id.Object) {
 	ad.askPrevious(ctx, s, handle, askForOrder)
-	ad.loop.locked(func() { ad.moveHold(s, handle) })
+	if ad.cfg.Network != nil {
+		ad.loop.locked(func() { ad.peering.moveHold(ad, s, handle) })
+	}
 }
 
 // moveHold moves the hold on a detached actor away from a link of the previous job, and makes the handle part of the new job. It needs the lock.

@@ -56,6 +56,7 @@ type peeringMethods struct {
 	releaseSpec     func(*specKeeper, *actor)
 	repeatAtCreator func(*reconstructor, *link, *actor, []*task)
 	searchRoute     func(*callRouter, *route)
+	moveHold        func(*adopter, *session, id.Object)
 	findGroup       func(*groupDirectory, *template, [16]byte) (*placementGroup, bool)
 	routeInGroup    func(*groupDirectory, *template, *scheduler.Spec, *placementGroup, int) *mobulav1.ErrorValue
 	removeGroup     func(*groupDirectory, [16]byte)
@@ -111,6 +112,7 @@ func allPeeringMethods() peeringMethods {
 		releaseSpec:     (*specKeeper).releaseIfUnused,
 		repeatAtCreator: (*reconstructor).repeatAtCreator,
 		searchRoute:     (*callRouter).runSearch,
+		moveHold:        (*adopter).moveHold,
 		findGroup:       (*groupDirectory).lookUp,
 		routeInGroup:    (*groupDirectory).chooseNodes,
 		removeGroup:     (*groupDirectory).recordRemoval,
