@@ -57,12 +57,12 @@ func run(args []string) error {
 	for _, file := range response.GetFile() {
 		file.Content = new(shortenUnsafe(file.GetContent()))
 		if strings.HasSuffix(file.GetName(), "controlplane_vtproto.pb.go") {
-			file.Content = new(shortenRPCs(file.GetContent()))
+			file.Content = new(shortenVarints(shortenRPCs(file.GetContent())))
+		}
+		if strings.HasSuffix(file.GetName(), "value_vtproto.pb.go") {
+			file.Content = new(file.GetContent() + sharedFunctions)
 		}
 		file.Content = new(shortenErrors(file.GetContent()))
-		if strings.HasSuffix(file.GetName(), "value_vtproto.pb.go") {
-			file.Content = new(file.GetContent() + wireTypeError)
-		}
 	}
 	if encoded, err = proto.Marshal(&response); err != nil {
 		return fmt.Errorf("encode the response: %w", err)
@@ -101,17 +101,56 @@ func shortenRPCs(source string) string {
 	return strings.Replace(source, "\tprotoimpl \"", "\tproto \"google.golang.org/protobuf/proto\"\n\tprotoimpl \"", 1)
 }
 
-var wireTypeCall = regexp.MustCompile(`fmt\.Errorf\("proto: wrong wireType = %d for field (\w+)", wireType\)`)
+var varintLoop = regexp.MustCompile(`(?s)(\t+)for shift := uint\(0\); ; shift \+= 7 \{\n.*?\n\t+([\w.]+) \|= ([\w.]+)\(b&0x7F\) << shift\n.*?break\n\t+\}\n\t+\}\n`)
 
-// wireTypeError is added to one file of the generated package.
-const wireTypeError = `
+// shortenVarints makes the decoders share the loop that reads a varint. That costs a call, so it is only for messages off the path of tasks.
+func shortenVarints(source string) string {
+	return varintLoop.ReplaceAllString(source,
+		"${1}if varint, err := readVarint(dAtA, &iNdEx); err != nil {\n${1}\treturn err\n${1}} else {\n${1}\t${2} |= ${3}(varint)\n${1}}\n")
+}
+
+var (
+	wireTypeCall = regexp.MustCompile(`fmt\.Errorf\("proto: wrong wireType = %d for field (\w+)", wireType\)`)
+	tagChecks    = regexp.MustCompile(`if wireType == 4 \{\n\t+return fmt\.Errorf\("proto: (\w+): wiretype end group.*\n\t+\}\n\t+if fieldNum <= 0 \{\n(\t+)return .*`)
+)
+
+// sharedFunctions is added to one file of the generated package.
+const sharedFunctions = `
 //go:noinline
 func wireTypeError(wireType int, field string) error {
 	return fmt.Errorf("proto: wrong wireType = %d for field %s", wireType, field)
 }
+
+//go:noinline
+func tagError(tag uint64, message string) error {
+	if tag&0x7 == 4 {
+		return fmt.Errorf("proto: %s: wiretype end group for non-group", message)
+	}
+	return fmt.Errorf("proto: %s: illegal tag %d (wire type %d)", message, int32(tag>>3), tag)
+}
+
+//go:noinline
+func readVarint(data []byte, at *int) (v uint64, err error) {
+	for shift := uint(0); shift < 64; shift += 7 {
+		if *at >= len(data) {
+			return 0, io.ErrUnexpectedEOF
+		}
+		b := data[*at]
+		*at++
+		if v |= uint64(b&0x7F) << shift; b < 0x80 {
+			return v, nil
+		}
+	}
+	return 0, protohelpers.ErrIntOverflow
+}
 `
 
-// shortenErrors makes all fields share the code that reports a wrong wire type. The text of the error stays the same.
+// shortenErrors makes all messages share the code that reports a wrong wire type or tag. The text of the errors stays the same.
 func shortenErrors(source string) string {
-	return wireTypeCall.ReplaceAllString(source, `wireTypeError(wireType, "$1")`)
+	source = wireTypeCall.ReplaceAllString(source, `wireTypeError(wireType, "$1")`)
+	source = tagChecks.ReplaceAllString(source, "if wireType == 4 || fieldNum <= 0 {\n${2}return tagError(wire, \"${1}\")")
+	if !strings.Contains(source, "fmt.") {
+		source = strings.Replace(source, "\tfmt \"fmt\"\n", "", 1)
+	}
+	return source
 }

@@ -6,7 +6,6 @@ package mobulav1
 
 import (
 	binary "encoding/binary"
-	fmt "fmt"
 	protohelpers "github.com/planetscale/vtprotobuf/protohelpers"
 	proto "google.golang.org/protobuf/proto"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
@@ -9943,27 +9942,15 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: RecordKey: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: RecordKey: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "RecordKey")
 		}
 		switch fieldNum {
 		case 1:
@@ -9971,38 +9958,20 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Table")
 			}
 			m.Table = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Table |= Table(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Table |= Table(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Id")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10024,19 +9993,10 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10056,19 +10016,10 @@ func (m *RecordKey) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10111,27 +10062,15 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Record: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Record: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Record")
 		}
 		switch fieldNum {
 		case 1:
@@ -10139,19 +10078,10 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10180,19 +10110,10 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Job")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10221,19 +10142,10 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Actor")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10262,19 +10174,10 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10303,19 +10206,10 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Function")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10344,19 +10238,10 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Key")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10385,19 +10270,10 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Lineage")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10426,19 +10302,10 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Group")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10490,27 +10357,15 @@ func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: NodeRef: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: NodeRef: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "NodeRef")
 		}
 		switch fieldNum {
 		case 1:
@@ -10518,19 +10373,10 @@ func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NodeId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10552,19 +10398,10 @@ func (m *NodeRef) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Epoch")
 			}
 			m.Epoch = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Epoch |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Epoch |= uint64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -10594,27 +10431,15 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Cause: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Cause: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Cause")
 		}
 		switch fieldNum {
 		case 1:
@@ -10622,38 +10447,20 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Kind")
 			}
 			m.Kind = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Kind |= CauseKind(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Kind |= CauseKind(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Message")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10673,19 +10480,10 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10709,19 +10507,10 @@ func (m *Cause) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ExitStatusUnknown")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.ExitStatusUnknown = bool(v != 0)
 		default:
@@ -10752,27 +10541,15 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Quantity: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Quantity: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Quantity")
 		}
 		switch fieldNum {
 		case 1:
@@ -10780,19 +10557,10 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10812,53 +10580,26 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Units")
 			}
 			m.Units = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Units |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Units |= int64(varint)
 			}
 		case 3:
 			if wireType == 0 {
 				var v int64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					v |= int64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					v |= int64(varint)
 				}
 				m.Fractions = append(m.Fractions, v)
 			} else if wireType == 2 {
 				var packedLen int
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					packedLen |= int(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					packedLen |= int(varint)
 				}
 				if packedLen < 0 {
 					return protohelpers.ErrInvalidLength
@@ -10883,19 +10624,10 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 				}
 				for iNdEx < postIndex {
 					var v int64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						v |= int64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						v |= int64(varint)
 					}
 					m.Fractions = append(m.Fractions, v)
 				}
@@ -10907,19 +10639,10 @@ func (m *Quantity) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Tasks")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10964,27 +10687,15 @@ func (m *TaskUsage) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: TaskUsage: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: TaskUsage: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "TaskUsage")
 		}
 		switch fieldNum {
 		case 1:
@@ -10992,19 +10703,10 @@ func (m *TaskUsage) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11026,19 +10728,10 @@ func (m *TaskUsage) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Priority")
 			}
 			var v int32
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
 			}
 			v = int32((uint32(v) >> 1) ^ uint32(((v&1)<<31)>>31))
 			m.Priority = v
@@ -11047,19 +10740,10 @@ func (m *TaskUsage) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Units")
 			}
 			m.Units = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Units |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Units |= int64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -11089,27 +10773,15 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: NodeLabel: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: NodeLabel: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "NodeLabel")
 		}
 		switch fieldNum {
 		case 1:
@@ -11117,19 +10789,10 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11149,19 +10812,10 @@ func (m *NodeLabel) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Value")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11204,27 +10858,15 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: NodeRecord: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: NodeRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "NodeRecord")
 		}
 		switch fieldNum {
 		case 1:
@@ -11232,19 +10874,10 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Ref")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11268,38 +10901,20 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Status")
 			}
 			m.Status = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Status |= NodeStatus(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Status |= NodeStatus(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Address")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11319,19 +10934,10 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Hostname")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11351,19 +10957,10 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Build")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11383,38 +10980,20 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
 			}
 		case 7:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Resources")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11436,19 +11015,10 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Labels")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11470,76 +11040,40 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "RegisteredUnixNs")
 			}
 			m.RegisteredUnixNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.RegisteredUnixNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.RegisteredUnixNs |= int64(varint)
 			}
 		case 10:
 			if wireType != 0 {
 				return wireTypeError(wireType, "EndedUnixNs")
 			}
 			m.EndedUnixNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.EndedUnixNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.EndedUnixNs |= int64(varint)
 			}
 		case 11:
 			if wireType != 0 {
 				return wireTypeError(wireType, "EndedRevision")
 			}
 			m.EndedRevision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.EndedRevision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.EndedRevision |= uint64(varint)
 			}
 		case 12:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Cause")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11563,19 +11097,10 @@ func (m *NodeRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "DrainReason")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11618,27 +11143,15 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: JobRecord: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: JobRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "JobRecord")
 		}
 		switch fieldNum {
 		case 1:
@@ -11646,19 +11159,10 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11680,38 +11184,20 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Status")
 			}
 			m.Status = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Status |= JobStatus(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Status |= JobStatus(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11731,19 +11217,10 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Program")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11763,57 +11240,30 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Language")
 			}
 			m.Language = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Language |= Language(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Language |= Language(varint)
 			}
 		case 6:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
 			}
 		case 7:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11837,76 +11287,40 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "StartedUnixNs")
 			}
 			m.StartedUnixNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.StartedUnixNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.StartedUnixNs |= int64(varint)
 			}
 		case 9:
 			if wireType != 0 {
 				return wireTypeError(wireType, "EndedUnixNs")
 			}
 			m.EndedUnixNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.EndedUnixNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.EndedUnixNs |= int64(varint)
 			}
 		case 10:
 			if wireType != 0 {
 				return wireTypeError(wireType, "EndedRevision")
 			}
 			m.EndedRevision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.EndedRevision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.EndedRevision |= uint64(varint)
 			}
 		case 11:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Cause")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11930,19 +11344,10 @@ func (m *JobRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Open")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Open = bool(v != 0)
 		default:
@@ -11973,27 +11378,15 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: ActorRecord: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ActorRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "ActorRecord")
 		}
 		switch fieldNum {
 		case 1:
@@ -12001,19 +11394,10 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12035,19 +11419,10 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12069,38 +11444,20 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Status")
 			}
 			m.Status = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Status |= ActorStatus(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Status |= ActorStatus(varint)
 			}
 		case 4:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Class")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -12120,19 +11477,10 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -12152,19 +11500,10 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -12184,19 +11523,10 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Detached")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Detached = bool(v != 0)
 		case 8:
@@ -12204,76 +11534,40 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "MaxRestarts")
 			}
 			m.MaxRestarts = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.MaxRestarts |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.MaxRestarts |= int32(varint)
 			}
 		case 9:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Restarts")
 			}
 			m.Restarts = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Restarts |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Restarts |= uint32(varint)
 			}
 		case 10:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
 			}
 		case 11:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12297,19 +11591,10 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "WorkerId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12331,38 +11616,20 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
 			}
 		case 14:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Spec")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12384,76 +11651,40 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "CreatedUnixNs")
 			}
 			m.CreatedUnixNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.CreatedUnixNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.CreatedUnixNs |= int64(varint)
 			}
 		case 16:
 			if wireType != 0 {
 				return wireTypeError(wireType, "EndedUnixNs")
 			}
 			m.EndedUnixNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.EndedUnixNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.EndedUnixNs |= int64(varint)
 			}
 		case 17:
 			if wireType != 0 {
 				return wireTypeError(wireType, "EndedRevision")
 			}
 			m.EndedRevision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.EndedRevision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.EndedRevision |= uint64(varint)
 			}
 		case 18:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Cause")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12477,19 +11708,10 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Home")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12513,38 +11735,20 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Spared")
 			}
 			m.Spared = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Spared |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Spared |= uint32(varint)
 			}
 		case 21:
 			if wireType != 0 {
 				return wireTypeError(wireType, "OutlivesDriver")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.OutlivesDriver = bool(v != 0)
 		case 22:
@@ -12552,19 +11756,10 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Waiting")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Waiting = bool(v != 0)
 		case 23:
@@ -12572,19 +11767,10 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "OfferedTo")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12608,19 +11794,10 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Declined")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12665,27 +11842,15 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: NameRecord: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: NameRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "NameRecord")
 		}
 		switch fieldNum {
 		case 1:
@@ -12693,19 +11858,10 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -12725,19 +11881,10 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -12757,19 +11904,10 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12791,19 +11929,10 @@ func (m *NameRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Actor")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12850,27 +11979,15 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: FunctionRecord: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: FunctionRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "FunctionRecord")
 		}
 		switch fieldNum {
 		case 1:
@@ -12878,19 +11995,10 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12912,19 +12020,10 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -12944,57 +12043,30 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Fingerprint")
 			}
 			m.Fingerprint = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Fingerprint |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Fingerprint |= uint64(varint)
 			}
 		case 4:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Language")
 			}
 			m.Language = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Language |= Language(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Language |= Language(varint)
 			}
 		case 5:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Signature")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -13014,19 +12086,10 @@ func (m *FunctionRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Schema")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13071,27 +12134,15 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: KeyRecord: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: KeyRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "KeyRecord")
 		}
 		switch fieldNum {
 		case 1:
@@ -13099,19 +12150,10 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -13131,19 +12173,10 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Key")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -13163,19 +12196,10 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13197,19 +12221,10 @@ func (m *KeyRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -13239,27 +12254,15 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Will: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Will: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Will")
 		}
 		switch fieldNum {
 		case 1:
@@ -13267,19 +12270,10 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13301,19 +12295,10 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Submit")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13335,19 +12320,10 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Template")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13369,19 +12345,10 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Needs")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13403,19 +12370,10 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13437,19 +12395,10 @@ func (m *Will) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Owners")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13494,27 +12443,15 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: DetachedActor: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: DetachedActor: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "DetachedActor")
 		}
 		switch fieldNum {
 		case 1:
@@ -13522,19 +12459,10 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Hello")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13556,19 +12484,10 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Template")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13590,19 +12509,10 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Submit")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13624,19 +12534,10 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Puts")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13656,19 +12557,10 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Borrowed")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13690,38 +12582,20 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint32(varint)
 			}
 		case 7:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Code")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13745,19 +12619,10 @@ func (m *DetachedActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Owners")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13802,27 +12667,15 @@ func (m *StoredCode) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: StoredCode: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: StoredCode: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "StoredCode")
 		}
 		switch fieldNum {
 		case 1:
@@ -13830,19 +12683,10 @@ func (m *StoredCode) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Digest")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13864,38 +12708,20 @@ func (m *StoredCode) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Size")
 			}
 			m.Size = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Size |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Size |= uint64(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13917,19 +12743,10 @@ func (m *StoredCode) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Aliases")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13974,27 +12791,15 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: GroupRecord: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: GroupRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "GroupRecord")
 		}
 		switch fieldNum {
 		case 1:
@@ -14002,19 +12807,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "GroupId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14036,19 +12832,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14070,19 +12857,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14102,19 +12880,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14134,19 +12903,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Detached")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Detached = bool(v != 0)
 		case 6:
@@ -14154,19 +12914,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "OutlivesDriver")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.OutlivesDriver = bool(v != 0)
 		case 7:
@@ -14174,19 +12925,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Request")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14208,19 +12950,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Priority")
 			}
 			var v int32
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
 			}
 			v = int32((uint32(v) >> 1) ^ uint32(((v&1)<<31)>>31))
 			m.Priority = v
@@ -14229,19 +12962,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Creator")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14265,19 +12989,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "CreatedByActor")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.CreatedByActor = bool(v != 0)
 		case 11:
@@ -14285,19 +13000,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Manager")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14321,38 +13027,20 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Update")
 			}
 			m.Update = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Update |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Update |= uint64(varint)
 			}
 		case 13:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Hosts")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14374,19 +13062,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14406,19 +13085,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Orphaned")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Orphaned = bool(v != 0)
 		case 16:
@@ -14426,19 +13096,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Removed")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Removed = bool(v != 0)
 		case 17:
@@ -14446,19 +13107,10 @@ func (m *GroupRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Revision")
 			}
 			m.Revision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Revision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Revision |= uint64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -14488,27 +13140,15 @@ func (m *GroupHost) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: GroupHost: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: GroupHost: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "GroupHost")
 		}
 		switch fieldNum {
 		case 1:
@@ -14516,19 +13156,10 @@ func (m *GroupHost) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14550,36 +13181,18 @@ func (m *GroupHost) UnmarshalVT(dAtA []byte) error {
 		case 2:
 			if wireType == 0 {
 				var v uint32
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					v |= uint32(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					v |= uint32(varint)
 				}
 				m.Bundles = append(m.Bundles, v)
 			} else if wireType == 2 {
 				var packedLen int
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					packedLen |= int(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					packedLen |= int(varint)
 				}
 				if packedLen < 0 {
 					return protohelpers.ErrInvalidLength
@@ -14604,19 +13217,10 @@ func (m *GroupHost) UnmarshalVT(dAtA []byte) error {
 				}
 				for iNdEx < postIndex {
 					var v uint32
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						v |= uint32(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						v |= uint32(varint)
 					}
 					m.Bundles = append(m.Bundles, v)
 				}
@@ -14628,38 +13232,20 @@ func (m *GroupHost) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Since")
 			}
 			m.Since = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Since |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Since |= uint64(varint)
 			}
 		case 4:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Ready")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Ready = bool(v != 0)
 		case 5:
@@ -14667,19 +13253,10 @@ func (m *GroupHost) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "WaitNs")
 			}
 			m.WaitNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.WaitNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.WaitNs |= int64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -14709,27 +13286,15 @@ func (m *GroupAnswer) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: GroupAnswer: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: GroupAnswer: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "GroupAnswer")
 		}
 		switch fieldNum {
 		case 1:
@@ -14737,19 +13302,10 @@ func (m *GroupAnswer) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "GroupId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14771,19 +13327,10 @@ func (m *GroupAnswer) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14807,38 +13354,20 @@ func (m *GroupAnswer) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Since")
 			}
 			m.Since = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Since |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Since |= uint64(varint)
 			}
 		case 4:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Refusal")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14881,27 +13410,15 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: DetachedGroup: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: DetachedGroup: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "DetachedGroup")
 		}
 		switch fieldNum {
 		case 1:
@@ -14909,19 +13426,10 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Request")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14945,19 +13453,10 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14977,19 +13476,10 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Owner")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15013,19 +13503,10 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "BundleNodes")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15045,19 +13526,10 @@ func (m *DetachedGroup) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "RequestWithSelectors")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15104,27 +13576,15 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: LineageRecord: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: LineageRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "LineageRecord")
 		}
 		switch fieldNum {
 		case 1:
@@ -15132,19 +13592,10 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "TaskId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15166,19 +13617,10 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15200,19 +13642,10 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Spec")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15234,19 +13667,10 @@ func (m *LineageRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Owner")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15293,27 +13717,15 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Command: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Command: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Command")
 		}
 		switch fieldNum {
 		case 1:
@@ -15321,38 +13733,20 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Sequence")
 			}
 			m.Sequence = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Sequence |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Sequence |= uint64(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "RegisterNode")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15381,19 +13775,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "DrainNode")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15422,19 +13807,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "MarkNodeDead")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15463,19 +13839,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "StartJob")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15504,19 +13871,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "FinishJob")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15545,19 +13903,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "CreateActor")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15586,19 +13935,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "MarkActorAlive")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15627,19 +13967,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "MarkActorDead")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15668,19 +13999,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "EndActor")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15709,19 +14031,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "PutFunctions")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15750,19 +14063,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "PutKey")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15791,19 +14095,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "DeleteKey")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15832,19 +14127,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "PutLineage")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15873,19 +14159,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "DeleteLineage")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15914,19 +14191,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "AckEffects")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15955,19 +14223,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "SetLimits")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15996,19 +14255,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "SetLayout")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16037,19 +14287,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Split")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16078,19 +14319,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Adopt")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16119,19 +14351,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Mirror")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16160,19 +14383,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "InheritActor")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16201,19 +14415,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "CreateGroup")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16242,19 +14447,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "UpdateGroup")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16283,19 +14479,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "AnswerGroup")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16324,19 +14511,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "KeepGroup")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16357,19 +14535,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "RemoveGroup")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16390,19 +14559,10 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ClaimActor")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16454,27 +14614,15 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: RegisterNode: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: RegisterNode: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "RegisterNode")
 		}
 		switch fieldNum {
 		case 1:
@@ -16482,19 +14630,10 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Ref")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16518,19 +14657,10 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Address")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -16550,19 +14680,10 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Hostname")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -16582,19 +14703,10 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Build")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -16614,38 +14726,20 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
 			}
 		case 6:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Resources")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16667,19 +14761,10 @@ func (m *RegisterNode) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Labels")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16724,27 +14809,15 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: DrainNode: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: DrainNode: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "DrainNode")
 		}
 		switch fieldNum {
 		case 1:
@@ -16752,19 +14825,10 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Ref")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16788,19 +14852,10 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -16843,27 +14898,15 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: MarkNodeDead: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: MarkNodeDead: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "MarkNodeDead")
 		}
 		switch fieldNum {
 		case 1:
@@ -16871,19 +14914,10 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Ref")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16907,19 +14941,10 @@ func (m *MarkNodeDead) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Cause")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16966,27 +14991,15 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: StartJob: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: StartJob: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "StartJob")
 		}
 		switch fieldNum {
 		case 1:
@@ -16994,19 +15007,10 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17028,19 +15032,10 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -17060,19 +15055,10 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Program")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -17092,57 +15078,30 @@ func (m *StartJob) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Language")
 			}
 			m.Language = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Language |= Language(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Language |= Language(varint)
 			}
 		case 5:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
 			}
 		case 6:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17189,27 +15148,15 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: FinishJob: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: FinishJob: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "FinishJob")
 		}
 		switch fieldNum {
 		case 1:
@@ -17217,19 +15164,10 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17251,38 +15189,20 @@ func (m *FinishJob) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Status")
 			}
 			m.Status = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Status |= JobStatus(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Status |= JobStatus(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Cause")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17329,27 +15249,15 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: CreateActor: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: CreateActor: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "CreateActor")
 		}
 		switch fieldNum {
 		case 1:
@@ -17357,19 +15265,10 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17391,19 +15290,10 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17425,19 +15315,10 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Class")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -17457,19 +15338,10 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -17489,19 +15361,10 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -17521,19 +15384,10 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Detached")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Detached = bool(v != 0)
 		case 7:
@@ -17541,38 +15395,20 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "MaxRestarts")
 			}
 			m.MaxRestarts = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.MaxRestarts |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.MaxRestarts |= int32(varint)
 			}
 		case 8:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17596,19 +15432,10 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Spec")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17630,19 +15457,10 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "GetIfExists")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.GetIfExists = bool(v != 0)
 		case 11:
@@ -17650,19 +15468,10 @@ func (m *CreateActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "OutlivesDriver")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.OutlivesDriver = bool(v != 0)
 		default:
@@ -17693,27 +15502,15 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: MarkActorAlive: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: MarkActorAlive: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "MarkActorAlive")
 		}
 		switch fieldNum {
 		case 1:
@@ -17721,19 +15518,10 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17755,38 +15543,20 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17810,19 +15580,10 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "WorkerId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17844,19 +15605,10 @@ func (m *MarkActorAlive) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -17886,27 +15638,15 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: MarkActorDead: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: MarkActorDead: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "MarkActorDead")
 		}
 		switch fieldNum {
 		case 1:
@@ -17914,19 +15654,10 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17948,38 +15679,20 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Cause")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18003,19 +15716,10 @@ func (m *MarkActorDead) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NoRestart")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.NoRestart = bool(v != 0)
 		default:
@@ -18046,27 +15750,15 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: EndActor: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: EndActor: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "EndActor")
 		}
 		switch fieldNum {
 		case 1:
@@ -18074,19 +15766,10 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18108,19 +15791,10 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NoRestart")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.NoRestart = bool(v != 0)
 		case 3:
@@ -18128,19 +15802,10 @@ func (m *EndActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -18183,27 +15848,15 @@ func (m *PutFunctions) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: PutFunctions: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: PutFunctions: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "PutFunctions")
 		}
 		switch fieldNum {
 		case 1:
@@ -18211,19 +15864,10 @@ func (m *PutFunctions) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Functions")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18268,27 +15912,15 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: PutKey: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: PutKey: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "PutKey")
 		}
 		switch fieldNum {
 		case 1:
@@ -18296,19 +15928,10 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -18328,19 +15951,10 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Key")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -18360,19 +15974,10 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18394,57 +15999,30 @@ func (m *PutKey) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Condition")
 			}
 			m.Condition = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Condition |= PutKey_Condition(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Condition |= PutKey_Condition(varint)
 			}
 		case 5:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint64(varint)
 			}
 		case 6:
 			if wireType != 0 {
 				return wireTypeError(wireType, "UseReserve")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.UseReserve = bool(v != 0)
 		default:
@@ -18475,27 +16053,15 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: DeleteKey: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: DeleteKey: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "DeleteKey")
 		}
 		switch fieldNum {
 		case 1:
@@ -18503,19 +16069,10 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -18535,19 +16092,10 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Key")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -18567,19 +16115,10 @@ func (m *DeleteKey) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -18609,27 +16148,15 @@ func (m *ClaimActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: ClaimActor: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ClaimActor: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "ClaimActor")
 		}
 		switch fieldNum {
 		case 1:
@@ -18637,19 +16164,10 @@ func (m *ClaimActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18671,38 +16189,20 @@ func (m *ClaimActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Kind")
 			}
 			m.Kind = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Kind |= ClaimActor_Kind(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Kind |= ClaimActor_Kind(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18726,38 +16226,20 @@ func (m *ClaimActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
 			}
 		case 5:
 			if wireType != 2 {
 				return wireTypeError(wireType, "PreviousOwner")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18804,27 +16286,15 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: InheritActor: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: InheritActor: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "InheritActor")
 		}
 		switch fieldNum {
 		case 1:
@@ -18832,19 +16302,10 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18866,19 +16327,10 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "From")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18900,19 +16352,10 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18936,19 +16379,10 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18970,19 +16404,10 @@ func (m *InheritActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "SpareShutdown")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.SpareShutdown = bool(v != 0)
 		default:
@@ -19013,27 +16438,15 @@ func (m *PutLineage) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: PutLineage: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: PutLineage: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "PutLineage")
 		}
 		switch fieldNum {
 		case 1:
@@ -19041,19 +16454,10 @@ func (m *PutLineage) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Records")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19098,27 +16502,15 @@ func (m *DeleteLineage) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: DeleteLineage: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: DeleteLineage: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "DeleteLineage")
 		}
 		switch fieldNum {
 		case 1:
@@ -19126,19 +16518,10 @@ func (m *DeleteLineage) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "TaskIds")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19183,27 +16566,15 @@ func (m *AckEffects) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: AckEffects: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: AckEffects: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "AckEffects")
 		}
 		switch fieldNum {
 		case 1:
@@ -19211,19 +16582,10 @@ func (m *AckEffects) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19247,19 +16609,10 @@ func (m *AckEffects) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Through")
 			}
 			m.Through = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Through |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Through |= uint64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -19289,27 +16642,15 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: StateLimits: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: StateLimits: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "StateLimits")
 		}
 		switch fieldNum {
 		case 1:
@@ -19317,209 +16658,110 @@ func (m *StateLimits) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "DeadNodes")
 			}
 			m.DeadNodes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.DeadNodes |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.DeadNodes |= uint32(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "EndedJobs")
 			}
 			m.EndedJobs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.EndedJobs |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.EndedJobs |= uint32(varint)
 			}
 		case 3:
 			if wireType != 0 {
 				return wireTypeError(wireType, "DeadActors")
 			}
 			m.DeadActors = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.DeadActors |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.DeadActors |= uint32(varint)
 			}
 		case 4:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Clients")
 			}
 			m.Clients = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Clients |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Clients |= uint32(varint)
 			}
 		case 5:
 			if wireType != 0 {
 				return wireTypeError(wireType, "ResultsPerClient")
 			}
 			m.ResultsPerClient = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.ResultsPerClient |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.ResultsPerClient |= uint32(varint)
 			}
 		case 6:
 			if wireType != 0 {
 				return wireTypeError(wireType, "KeyBytes")
 			}
 			m.KeyBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.KeyBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.KeyBytes |= uint64(varint)
 			}
 		case 7:
 			if wireType != 0 {
 				return wireTypeError(wireType, "LineageBytes")
 			}
 			m.LineageBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.LineageBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.LineageBytes |= uint64(varint)
 			}
 		case 8:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Effects")
 			}
 			m.Effects = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Effects |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Effects |= uint32(varint)
 			}
 		case 9:
 			if wireType != 0 {
 				return wireTypeError(wireType, "LiveActors")
 			}
 			m.LiveActors = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.LiveActors |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.LiveActors |= uint32(varint)
 			}
 		case 10:
 			if wireType != 0 {
 				return wireTypeError(wireType, "FunctionsPerJob")
 			}
 			m.FunctionsPerJob = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.FunctionsPerJob |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.FunctionsPerJob |= uint32(varint)
 			}
 		case 11:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Results")
 			}
 			m.Results = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Results |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Results |= uint32(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -19549,27 +16791,15 @@ func (m *SetLimits) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: SetLimits: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: SetLimits: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "SetLimits")
 		}
 		switch fieldNum {
 		case 1:
@@ -19577,19 +16807,10 @@ func (m *SetLimits) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Limits")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19636,27 +16857,15 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: ServerRecord: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ServerRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "ServerRecord")
 		}
 		switch fieldNum {
 		case 1:
@@ -19664,19 +16873,10 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Id")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -19696,19 +16896,10 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -19728,19 +16919,10 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Address")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -19760,19 +16942,10 @@ func (m *ServerRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Status")
 			}
 			m.Status = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Status |= ServerStatus(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Status |= ServerStatus(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -19802,27 +16975,15 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Layout: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Layout: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Layout")
 		}
 		switch fieldNum {
 		case 1:
@@ -19830,38 +16991,20 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint64(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Servers")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19883,19 +17026,10 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Removed")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -19915,19 +17049,10 @@ func (m *Layout) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Shards")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19972,27 +17097,15 @@ func (m *ShardRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: ShardRecord: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ShardRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "ShardRecord")
 		}
 		switch fieldNum {
 		case 1:
@@ -20000,19 +17113,10 @@ func (m *ShardRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Founders")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -20032,19 +17136,10 @@ func (m *ShardRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Serving")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Serving = bool(v != 0)
 		default:
@@ -20075,27 +17170,15 @@ func (m *SetLayout) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: SetLayout: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: SetLayout: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "SetLayout")
 		}
 		switch fieldNum {
 		case 1:
@@ -20103,19 +17186,10 @@ func (m *SetLayout) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Layout")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -20162,27 +17236,15 @@ func (m *Split) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Split: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Split: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Split")
 		}
 		switch fieldNum {
 		case 1:
@@ -20190,38 +17252,20 @@ func (m *Split) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Child")
 			}
 			m.Child = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Child |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Child |= uint32(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Adopted")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Adopted = bool(v != 0)
 		default:
@@ -20252,27 +17296,15 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Adopt: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Adopt: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Adopt")
 		}
 		switch fieldNum {
 		case 1:
@@ -20280,57 +17312,30 @@ func (m *Adopt) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Attempt")
 			}
 			m.Attempt = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Attempt |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Attempt |= uint64(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Part")
 			}
 			m.Part = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Part |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Part |= uint64(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Records")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -20375,27 +17380,15 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Mirror: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Mirror: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Mirror")
 		}
 		switch fieldNum {
 		case 1:
@@ -20403,38 +17396,20 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Revision")
 			}
 			m.Revision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Revision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Revision |= uint64(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Records")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -20456,19 +17431,10 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Partial")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Partial = bool(v != 0)
 		case 4:
@@ -20476,19 +17442,10 @@ func (m *Mirror) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Limits")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -20535,27 +17492,15 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: CommandResult: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: CommandResult: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "CommandResult")
 		}
 		switch fieldNum {
 		case 1:
@@ -20563,38 +17508,20 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Code")
 			}
 			m.Code = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Code |= ResultCode(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Code |= ResultCode(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Message")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -20614,57 +17541,30 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Revision")
 			}
 			m.Revision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Revision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Revision |= uint64(varint)
 			}
 		case 4:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Epoch")
 			}
 			m.Epoch = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Epoch |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Epoch |= uint64(varint)
 			}
 		case 5:
 			if wireType != 2 {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -20686,19 +17586,10 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Existed")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Existed = bool(v != 0)
 		case 7:
@@ -20706,57 +17597,30 @@ func (m *CommandResult) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint64(varint)
 			}
 		case 8:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
 			}
 		case 9:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Spared")
 			}
 			m.Spared = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Spared |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Spared |= uint32(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -20786,27 +17650,15 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Batch: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Batch: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Batch")
 		}
 		switch fieldNum {
 		case 1:
@@ -20814,19 +17666,10 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ClientId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -20848,38 +17691,20 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Acked")
 			}
 			m.Acked = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Acked |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Acked |= uint64(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Commands")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -20901,19 +17726,10 @@ func (m *Batch) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Sender")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -20960,27 +17776,15 @@ func (m *BatchResult) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: BatchResult: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: BatchResult: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "BatchResult")
 		}
 		switch fieldNum {
 		case 1:
@@ -20988,19 +17792,10 @@ func (m *BatchResult) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Results")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -21045,27 +17840,15 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: LogEntry: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: LogEntry: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "LogEntry")
 		}
 		switch fieldNum {
 		case 1:
@@ -21073,57 +17856,30 @@ func (m *LogEntry) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint32(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "TimeUnixNs")
 			}
 			m.TimeUnixNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.TimeUnixNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.TimeUnixNs |= int64(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Batches")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -21168,27 +17924,15 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Effect: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Effect: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Effect")
 		}
 		switch fieldNum {
 		case 1:
@@ -21196,38 +17940,20 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Id")
 			}
 			m.Id = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Id |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Id |= uint64(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -21251,19 +17977,10 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Drain")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -21292,19 +18009,10 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "EndActor")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -21333,19 +18041,10 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "EndJob")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -21374,19 +18073,10 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "GroupAnswer")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -21415,19 +18105,10 @@ func (m *Effect) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "PlaceActor")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -21471,27 +18152,15 @@ func (m *DrainEffect) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: DrainEffect: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: DrainEffect: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "DrainEffect")
 		}
 		switch fieldNum {
 		case 1:
@@ -21499,19 +18168,10 @@ func (m *DrainEffect) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -21554,27 +18214,15 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: EndActorEffect: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: EndActorEffect: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "EndActorEffect")
 		}
 		switch fieldNum {
 		case 1:
@@ -21582,19 +18230,10 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -21616,38 +18255,20 @@ func (m *EndActorEffect) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -21690,27 +18311,15 @@ func (m *EndJobEffect) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: EndJobEffect: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: EndJobEffect: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "EndJobEffect")
 		}
 		switch fieldNum {
 		case 1:
@@ -21718,19 +18327,10 @@ func (m *EndJobEffect) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -21775,27 +18375,15 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: ClientRecord: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ClientRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "ClientRecord")
 		}
 		switch fieldNum {
 		case 1:
@@ -21803,19 +18391,10 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ClientId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -21837,57 +18416,30 @@ func (m *ClientRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Floor")
 			}
 			m.Floor = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Floor |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Floor |= uint64(varint)
 			}
 		case 3:
 			if wireType != 0 {
 				return wireTypeError(wireType, "LastBatch")
 			}
 			m.LastBatch = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.LastBatch |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.LastBatch |= uint64(varint)
 			}
 		case 4:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Results")
 			}
 			m.Results = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Results |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Results |= uint32(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -21917,27 +18469,15 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: ResultRecord: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ResultRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "ResultRecord")
 		}
 		switch fieldNum {
 		case 1:
@@ -21945,19 +18485,10 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ClientId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -21979,38 +18510,20 @@ func (m *ResultRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Sequence")
 			}
 			m.Sequence = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Sequence |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Sequence |= uint64(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Result")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22057,27 +18570,15 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: StateHeader: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: StateHeader: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "StateHeader")
 		}
 		switch fieldNum {
 		case 1:
@@ -22085,38 +18586,20 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Shard")
 			}
 			m.Shard = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Shard |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Shard |= uint32(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Slots")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22138,76 +18621,40 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Revision")
 			}
 			m.Revision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Revision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Revision |= uint64(varint)
 			}
 		case 4:
 			if wireType != 0 {
 				return wireTypeError(wireType, "LastEffect")
 			}
 			m.LastEffect = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.LastEffect |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.LastEffect |= uint64(varint)
 			}
 		case 5:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Batches")
 			}
 			m.Batches = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Batches |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Batches |= uint64(varint)
 			}
 		case 6:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Limits")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22231,19 +18678,10 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "SweepingJobs")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22265,19 +18703,10 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Layout")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22301,57 +18730,30 @@ func (m *StateHeader) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ClusterRevision")
 			}
 			m.ClusterRevision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.ClusterRevision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.ClusterRevision |= uint64(varint)
 			}
 		case 10:
 			if wireType != 0 {
 				return wireTypeError(wireType, "AdoptAttempt")
 			}
 			m.AdoptAttempt = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.AdoptAttempt |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.AdoptAttempt |= uint64(varint)
 			}
 		case 11:
 			if wireType != 0 {
 				return wireTypeError(wireType, "AdoptParts")
 			}
 			m.AdoptParts = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.AdoptParts |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.AdoptParts |= uint64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -22381,27 +18783,15 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: SnapshotRecord: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: SnapshotRecord: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "SnapshotRecord")
 		}
 		switch fieldNum {
 		case 1:
@@ -22409,19 +18799,10 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Header")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22450,19 +18831,10 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Record")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22491,19 +18863,10 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Client")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22532,19 +18895,10 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Result")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22573,19 +18927,10 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Effect")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22614,19 +18959,10 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Trailer")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22655,19 +18991,10 @@ func (m *SnapshotRecord) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Journal")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22719,27 +19046,15 @@ func (m *SnapshotTrailer) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: SnapshotTrailer: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: SnapshotTrailer: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "SnapshotTrailer")
 		}
 		switch fieldNum {
 		case 1:
@@ -22747,38 +19062,20 @@ func (m *SnapshotTrailer) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Frames")
 			}
 			m.Frames = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Frames |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Frames |= uint64(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Hash")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22847,27 +19144,15 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: RecordEvent: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: RecordEvent: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "RecordEvent")
 		}
 		switch fieldNum {
 		case 1:
@@ -22875,38 +19160,20 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Type")
 			}
 			m.Type = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Type |= EventType(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Type |= EventType(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Key")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22930,19 +19197,10 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Record")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -22966,19 +19224,10 @@ func (m *RecordEvent) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Revision")
 			}
 			m.Revision = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Revision |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Revision |= uint64(varint)
 			}
 		default:
 			iNdEx = preIndex

@@ -655,11 +655,8 @@ func (m *Block) UnmarshalVT(dAtA []byte) error {
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Block: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Block: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Block")
 		}
 		switch fieldNum {
 		case 1:
@@ -783,11 +780,8 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Value: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Value: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Value")
 		}
 		switch fieldNum {
 		case 1:
@@ -1047,11 +1041,8 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: ErrorLink: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ErrorLink: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "ErrorLink")
 		}
 		switch fieldNum {
 		case 1:
@@ -1354,11 +1345,8 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: ErrorValue: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: ErrorValue: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "ErrorValue")
 		}
 		switch fieldNum {
 		case 1:
@@ -1960,11 +1948,8 @@ func (m *Block) UnmarshalVTUnsafe(dAtA []byte) error {
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Block: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Block: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Block")
 		}
 		switch fieldNum {
 		case 1:
@@ -2088,11 +2073,8 @@ func (m *Value) UnmarshalVTUnsafe(dAtA []byte) error {
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: Value: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: Value: illegal tag %d (wire type %d)", fieldNum, wire)
+		if wireType == 4 || fieldNum <= 0 {
+			return tagError(wire, "Value")
 		}
 		switch fieldNum {
 		case 1:
@@ -2333,4 +2315,27 @@ func (m *ErrorValue) UnmarshalVTUnsafe(dAtA []byte) error {
 //go:noinline
 func wireTypeError(wireType int, field string) error {
 	return fmt.Errorf("proto: wrong wireType = %d for field %s", wireType, field)
+}
+
+//go:noinline
+func tagError(tag uint64, message string) error {
+	if tag&0x7 == 4 {
+		return fmt.Errorf("proto: %s: wiretype end group for non-group", message)
+	}
+	return fmt.Errorf("proto: %s: illegal tag %d (wire type %d)", message, int32(tag>>3), tag)
+}
+
+//go:noinline
+func readVarint(data []byte, at *int) (v uint64, err error) {
+	for shift := uint(0); shift < 64; shift += 7 {
+		if *at >= len(data) {
+			return 0, io.ErrUnexpectedEOF
+		}
+		b := data[*at]
+		*at++
+		if v |= uint64(b&0x7F) << shift; b < 0x80 {
+			return v, nil
+		}
+	}
+	return 0, protohelpers.ErrIntOverflow
 }
