@@ -1,5 +1,6 @@
-"""The first use of a remote function or class may come from several threads at once."""
+"""Several threads may use a remote function or class for the first time at once, or share the state of an actor."""
 
+import asyncio
 import gc
 import pickle
 import sys
@@ -68,3 +69,25 @@ def test_an_unpickled_definition_is_complete_for_every_thread(code):
             together(lambda definition=definition: (definition._code, definition.options(num_cpus=0)._code))
     finally:
         sys.setswitchinterval(interval)
+
+
+def test_a_waiter_continues_only_after_the_group_that_has_set_its_event_yields(node):
+    @mobula.remote(num_cpus=0, concurrency_groups={"other": 1})
+    class Actor:
+        def __init__(self):
+            self.event, self.waiting, self.order = asyncio.Event(), threading.Event(), []
+
+        async def wait(self):
+            asyncio.get_running_loop().call_soon(self.waiting.set)
+            await self.event.wait()
+            return [*self.order, "woken"]
+
+        @mobula.method(concurrency_group="other")
+        async def set(self):
+            assert self.waiting.wait(60)
+            self.event.set()
+            time.sleep(0.2)  # A waiter that was woken at once would run now.
+            self.order.append("set")
+
+    actor = Actor.remote()
+    assert mobula.get([actor.wait.remote(), actor.set.remote()], timeout=60) == [["set", "woken"], None]

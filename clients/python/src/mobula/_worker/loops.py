@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import functools
 import os
 import selectors
 import threading
@@ -292,13 +293,21 @@ def _new_loop(*, grouped: bool) -> asyncio.AbstractEventLoop:
     return _waking(asyncio.SelectorEventLoop) if grouped else asyncio.new_event_loop()
 
 
+class _Grouped:
+    """Marks the event loop of a concurrency group."""
+
+
 def _waking(base: Any) -> asyncio.AbstractEventLoop:
     """Returns a loop that wakes up if another group completes one of its futures, as ``asyncio.Event.set`` does."""
 
-    class GroupLoop(base):  # type: ignore[misc]
+    class GroupLoop(base, _Grouped):  # type: ignore[misc]
         def call_soon(self, callback: Any, *args: Any, context: Any = None) -> Any:
-            schedule = super().call_soon if asyncio._get_running_loop() is self else self.call_soon_threadsafe
-            return schedule(callback, *args, context=context)
+            caller: Any = asyncio._get_running_loop()
+            if caller is self:
+                return super().call_soon(callback, *args, context=context)
+            schedule = functools.partial(self.call_soon_threadsafe, callback, *args, context=context)
+            # As within one loop, the waiter continues only once the caller yields. `Event.set` is still going through its waiters.
+            return caller.call_soon(schedule) if isinstance(caller, _Grouped) else schedule()
 
     return GroupLoop()
 
