@@ -356,14 +356,21 @@ def _fulfil(future: asyncio.Future[None]) -> None:
 
 
 def _yield_items(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) -> list[ObjectRef[Any]]:
-    """Sends the items of a generator and returns their refs. If the generator fails, the last ref has the error."""
+    """Sends the items of a generator and returns their refs. If the generator fails, the last ref has the error.
+
+    The node keeps the first value of each item, which may come from a failed attempt. So a later attempt returns refs of copies. It still sends the
+    items, because it may be a reconstruction of them.
+    """
     refs: list[ObjectRef[Any]] = []
 
     def send(packed: Packed) -> None:
         index = len(refs) + 1
         s.work.items.yield_item(execute, index, packed)
-        oid = execute.task_id + index.to_bytes(4, "big")
-        s.hold(oid)  # the node holds the item until the task has finished
+        if execute.attempt > 1:
+            oid = s.put(packed)
+        else:
+            oid = execute.task_id + index.to_bytes(4, "big")
+            s.hold(oid)  # the node holds the item until the task has finished
         refs.append(ObjectRef(oid, s))
 
     try:
