@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import builtins
 import dataclasses
 import enum
 import gc
@@ -160,6 +161,11 @@ def _immutable_parts(part: Any) -> tuple[object, ...]:
     kind = type(part)
     if kind is tuple or kind is frozenset:
         return tuple(part)
+    if sys.version_info >= (3, 15):
+        if kind is builtins.frozendict:  # the metadata of a dataclass's field
+            return *part, *part.values()
+        if kind is builtins.sentinel and part.__module__ == "dataclasses":  # markers such as MISSING, which are pickled by name
+            return ()
     if kind in _WRAPPERS:
         return tuple(getattr(part, name) for name in _WRAPPERS[kind])
     if kind is types.BuiltinFunctionType:
