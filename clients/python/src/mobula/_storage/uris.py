@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 import threading
+from dataclasses import fields
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import unquote
 
 from mobula._storage.retries import retry
 
 if TYPE_CHECKING:
+    from _typeshed import DataclassInstance
     from pyarrow.fs import FileSystem
 
 _SCHEMES = ("abfs", "abfss", "file", "gcs", "gs", "hdfs", "s3", "viewfs")
@@ -26,6 +28,12 @@ _QUERY = re.compile(r"""(://[^\s?"']*\?|://[^\n?"]*\?(?=\w+=))[^\s"']*[^\s"':,.)
 def redact(text: str) -> str:
     """Returns a text whose URIs have neither a login nor a query, which may hold a signature."""
     return _QUERY.sub(r"\1***", _LOGIN.sub("***@", text))
+
+
+def redacted_repr(settings: DataclassInstance) -> str:
+    """Returns the usual repr of a dataclass, with the URIs in its fields redacted."""
+    shown = (f"{field.name}={redact(repr(getattr(settings, field.name)))}" for field in fields(settings) if field.repr)
+    return f"{type(settings).__qualname__}({', '.join(shown)})"
 
 
 class Uri(NamedTuple):

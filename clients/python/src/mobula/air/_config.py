@@ -9,6 +9,7 @@ from typing import Literal
 
 from mobula._calls.labels import check_selectors
 from mobula._options import ray_keywords, refuse_attributes
+from mobula._storage.uris import redacted_repr
 from mobula.air._location import Location, is_remote, is_uri, locate
 from mobula.air._metrics import Metrics
 from mobula.air._resources import PlacementGroupFactory
@@ -217,6 +218,9 @@ class RunConfig:
             self.storage_path = os.fspath(path or "")
         self.failure_config = self.failure_config or FailureConfig()
         self.checkpoint_config = self.checkpoint_config or CheckpointConfig()
+
+    def __repr__(self) -> str:
+        return redacted_repr(self)
 
     @property
     def storage(self) -> Location:

@@ -8,6 +8,7 @@ from dataclasses import KW_ONLY, dataclass
 from typing import TYPE_CHECKING
 
 from mobula._options import ray_keywords, refuse_attributes
+from mobula._storage.uris import redacted_repr
 
 if TYPE_CHECKING:
     from pyarrow.fs import FileSystem
@@ -76,6 +77,9 @@ class CheckpointConfig:
             raise InvalidCheckpointingConfig(f"checkpoint_path must be a folder or a URI, not {self.checkpoint_path!r}")
         if not isinstance(self.checkpoint_version, int | str):
             raise InvalidCheckpointingConfig(f"checkpoint_version must be an integer or a string, not {self.checkpoint_version!r}")
+
+    def __repr__(self) -> str:
+        return redacted_repr(self)
 
     def __deepcopy__(self, memo: object) -> CheckpointConfig:
         return copy.copy(self)  # Each dataset copies its settings, and all copies share the file system.

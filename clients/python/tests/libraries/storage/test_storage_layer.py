@@ -12,13 +12,14 @@ import pytest
 from buckets import Flat, flat_bucket
 from pyarrow import fs
 
-from mobula import data
+from mobula import data, train
 from mobula._storage import disk, retries, whole
 from mobula._storage.store import Store
 from mobula._storage.uris import Resolver, Uri, redact
 from mobula.data._io import encoders, parquet
 from mobula.data._io.paths import File
 from mobula.data._io.sink import FileSink
+from mobula.data.checkpoint import CheckpointConfig
 
 BUSY = "AWS Error SLOW_DOWN during GetObject operation"
 OFFLINE = "region=us-east-1&endpoint_override=127.0.0.1:1"
@@ -91,6 +92,20 @@ def test_a_denied_request_says_once_where_credentials_are_needed():
 )
 def test_logins_and_queries_are_hidden(text, shown):
     assert redact(text) == shown
+
+
+@pytest.mark.parametrize(
+    ("uri", "shown"),
+    [("s3://user:secret/secret@b/a", "s3://***@b/a"), ("gs://b/a?signature=secret", "gs://b/a?***"), ("s3://b/a", "s3://b/a")],
+)
+@pytest.mark.parametrize(
+    ("kind", "name"),
+    [(train.RunConfig, "storage_path"), (train.RunConfig, "local_dir"), (CheckpointConfig, "checkpoint_path")],
+)
+def test_settings_are_printed_without_the_secrets_of_their_uri(kind, name, uri, shown):
+    config = kind("first", **{name: uri})
+    assert f", {name}='{shown}', " in repr(config) and "secret" not in repr(config)
+    assert getattr(config, name) == uri
 
 
 @pytest.mark.parametrize(
