@@ -33,7 +33,8 @@ pytest-in = cd clients/python && $(WITH_BINARY) $(FAST_LINK) HYPOTHESIS_STORAGE_
 CORE_ONLY := --ignore tests/libraries --ignore tests/installed
 SHORT_CORE := -m 'not slow and not check' $(CORE_ONLY)
 
-NODE_TEST = $(ALONE) $(WITH_BINARY) MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" JUNIT_REPORT=$(REPORT)
+# Node.js 24 calls fsync on the file of a report, which fails for /dev/null. With an empty JUNIT_REPORT, the scripts write no report.
+NODE_TEST = $(ALONE) $(WITH_BINARY) MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" JUNIT_REPORT=$(if $(MOBULA_TEST_REPORTS),$(REPORT))
 
 # The tests themselves run with the usual garbage collector, and use bin/mobula instead of linking their own. Without the GORACE option,
 # every process that has the race detector sleeps for a second when it exits. The packages that only drive other processes compile a third

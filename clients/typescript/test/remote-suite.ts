@@ -23,7 +23,8 @@ const LEFT_OUT: Readonly<Record<string, string>> = {
 const directory = fileURLToPath(new URL(".", import.meta.url));
 const files = readdirSync(directory).filter((name) => name.endsWith(".test.js") && !LEFT_OUT[name]);
 const names = Object.keys(LEFT_OUT).map((name) => name.replace(/\W/g, "\\$&"));
-const reporters = Object.entries({ spec: "stdout", junit: process.env.JUNIT_REPORT ?? "/dev/null" }).flatMap(([format, destination]) => [
+const report = process.env.JUNIT_REPORT;
+const reporters = Object.entries({ spec: "stdout", ...(report ? { junit: report } : {}) }).flatMap(([format, destination]) => [
   `--test-reporter=${format}`,
   `--test-reporter-destination=${destination}`,
 ]);
