@@ -28,6 +28,23 @@ type bundleState struct {
 	searchedAfter uint64 // Scheduler.poolChanges at its last unsuccessful search, plus one
 }
 
+// fractionsFirst returns the bundles in the order in which a shape tries them. Work with a fraction of a GPU never moves, so it prefers the bundles
+// that have only a fraction, and leaves the whole GPUs to other work.
+func fractionsFirst(bundles []*resource.Ledger, shape *resource.Shape) []*resource.Ledger {
+	if shape.Need(resource.GPU)%resource.Unit == 0 {
+		return bundles
+	}
+	var fractions, whole []*resource.Ledger
+	for _, l := range bundles {
+		if l.Total(resource.GPU)%resource.Unit != 0 {
+			fractions = append(fractions, l)
+		} else {
+			whole = append(whole, l)
+		}
+	}
+	return append(fractions, whole...)
+}
+
 // mayUse reports whether the class may use one of its ledgers now.
 func (c *Class) mayUse(l *resource.Ledger) bool {
 	return !c.bundles.sparing || !l.HasUnneeded(c.spec.Shape)

@@ -198,3 +198,12 @@ func TestAnActorSparesTheGPUBundleWhileAnotherNodeMayTakeIt(t *testing.T) {
 		t.Errorf("actors that have waited on another node are offered room for %d, want 1", n)
 	}
 }
+
+func TestAFractionOfAGPULeavesAWholeGPUToLaterWork(t *testing.T) {
+	t.Parallel()
+	r := newGroupRig(t, amounts{2, 2, 0}, amounts{2, 1, 0})
+	half := r.submit(amounts{2, 1, 0}, Spec{Actor: true, Bundle: -1})
+	if whole := r.submit(amounts{2, 2, 0}, Spec{Actor: true, Bundle: -1}); half.lane == nil || whole.lane == nil {
+		t.Errorf("the actors have the lanes %v and %v", half.lane, whole.lane)
+	}
+}

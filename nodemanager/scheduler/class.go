@@ -261,7 +261,7 @@ func (s *Scheduler) newClass(j *Job, spec Spec) *Class {
 	c.group.classes = append(c.group.classes, c)
 	c.ledgers = []*resource.Ledger{s.ledger}
 	if spec.Pool != nil {
-		c.ledgers = spec.Pool.Bundle(spec.Bundle)
+		c.ledgers = fractionsFirst(spec.Pool.Bundle(spec.Bundle), spec.Shape)
 	}
 	c.infeasible = spec.UnmetConstraint != "" || !slices.ContainsFunc(c.ledgers, func(l *resource.Ledger) bool { _, never := l.Infeasible(spec.Shape); return !never })
 	for i := range spec.Shape.Len() {
