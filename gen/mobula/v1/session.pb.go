@@ -1544,7 +1544,9 @@ type Welcome struct {
 	// Whether the node applies Hello.previous and answers Query.adopt.
 	Adopts bool `protobuf:"varint,60,opt,name=adopts,proto3" json:"adopts,omitempty"`
 	// Whether the node uses the portable back end. Its descriptors cannot be opened through /proc, and it answers Query.copy_block.
-	Portable      bool `protobuf:"varint,50,opt,name=portable,proto3" json:"portable,omitempty"`
+	Portable bool `protobuf:"varint,50,opt,name=portable,proto3" json:"portable,omitempty"`
+	// Whether the node applies Template.collects_items.
+	CollectsItems bool `protobuf:"varint,21,opt,name=collects_items,json=collectsItems,proto3" json:"collects_items,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1752,6 +1754,13 @@ func (x *Welcome) GetAdopts() bool {
 func (x *Welcome) GetPortable() bool {
 	if x != nil {
 		return x.Portable
+	}
+	return false
+}
+
+func (x *Welcome) GetCollectsItems() bool {
+	if x != nil {
+		return x.CollectsItems
 	}
 	return false
 }
@@ -6719,7 +6728,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tjob_bytes\x18\a \x01(\x04R\bjobBytes\x12\x1b\n" +
 	"\tjob_tasks\x18\b \x01(\x04R\bjobTasks\x12\x1f\n" +
 	"\vstore_bytes\x18\t \x01(\x04R\n" +
-	"storeBytes\"\x99\x06\n" +
+	"storeBytes\"\xc0\x06\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -6752,7 +6761,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"connection\x18K \x01(\x04R\n" +
 	"connection\x12\x16\n" +
 	"\x06adopts\x18< \x01(\bR\x06adopts\x12\x1a\n" +
-	"\bportable\x182 \x01(\bR\bportable\"6\n" +
+	"\bportable\x182 \x01(\bR\bportable\x12%\n" +
+	"\x0ecollects_items\x18\x15 \x01(\bR\rcollectsItems\"6\n" +
 	"\aRefused\x12+\n" +
 	"\x05error\x18\x01 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"~\n" +
 	"\aGoodbye\x12\x16\n" +

@@ -271,4 +271,6 @@ def set_returns(t: task_pb2.Template, returns: int | str, options: Mapping[str, 
         if limit is not None and limit > 0:
             t.options.generator_backpressure = clamp(limit)
     elif returns == "dynamic":
-        t.description, t.options.streaming, t.collects_items = DYNAMIC, True, True
+        t.description = DYNAMIC
+        if process.session is None or process.session.collects_items:  # an earlier node would treat the task as a stream
+            t.options.streaming = t.collects_items = True

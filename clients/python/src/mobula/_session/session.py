@@ -114,7 +114,7 @@ class Session(Connection):
         self.namespace, self.address, self.limits = welcome.namespace, welcome.address, welcome.limits
         self.network_address, self.cluster_id = welcome.network_address, welcome.cluster_id
         self.bundle_selectors, self.submit_names, self.priorities = welcome.bundle_selectors, welcome.submit_names, welcome.priorities
-        self.time_options = welcome.time_options
+        self.time_options, self.collects_items = welcome.time_options, welcome.collects_items
         self.retry_backoff = welcome.retry_backoff
         self.reconnects, self.adopts = hello.reconnects, welcome.adopts
         self.adoptions: Adoptions | None = None

@@ -68,8 +68,8 @@ class Entry:
     """A loaded template: its code and the form of its results."""
 
     __slots__ = (
-        "backpressure", "capture", "dynamic", "function", "group", "kind", "limited", "max_calls", "name", "plain", "portable", "retried_names",
-        "retries", "returns", "runs", "short", "streaming", "threads", "with_gpus",
+        "backpressure", "capture", "collects", "dynamic", "function", "group", "kind", "limited", "max_calls", "name", "plain", "portable",
+        "retried_names", "retries", "returns", "runs", "short", "streaming", "threads", "with_gpus",
     )  # fmt: skip
 
     def __init__(self, template: task_pb2.Template, function: Callable[..., Any] | None) -> None:
@@ -81,6 +81,7 @@ class Entry:
         self.streaming = template.options.streaming and not template.collects_items
         self.backpressure = template.options.generator_backpressure
         self.dynamic = template.description == DYNAMIC
+        self.collects = template.collects_items  # the node keeps the items of a dynamic generator
         self.portable = template.portable
         self.group: str = template.options.concurrency_group
         self.max_calls = template.options.max_calls
@@ -365,8 +366,9 @@ def _yield_items(s: Session, entry: Entry, value: Any, execute: session_pb2.Exec
 
     def send(packed: Packed) -> None:
         index = len(refs) + 1
-        s.work.items.yield_item(execute, index, packed)
-        if execute.attempt > 1:
+        if entry.collects:
+            s.work.items.yield_item(execute, index, packed)
+        if execute.attempt > 1 or not entry.collects:
             oid = s.put(packed)
         else:
             oid = execute.task_id + index.to_bytes(4, "big")
