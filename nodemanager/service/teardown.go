@@ -172,6 +172,10 @@ func (n *Node) objectFreed(o *ownership.Object) {
 		}
 	case *borrowedObject:
 		n.remoteActors.handleFreed(o)
+	case *put: // A takeover may have restored the handle of a remote actor from the record of a value that contains it.
+		if n.remoteActors.ofHandle(o) != nil {
+			n.remoteActors.handleFreed(o)
+		}
 	}
 }
 
