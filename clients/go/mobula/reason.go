@@ -35,11 +35,19 @@ const (
 	ReasonActorStopped
 	// ReasonActorOwnerDied means that the actor was stopped because its owner node was declared dead.
 	ReasonActorOwnerDied
+	// ReasonObjectNotReconstructed means that the object was lost with its node, and cannot be reconstructed for a reason without a constant.
+	ReasonObjectNotReconstructed
+	// ReasonObjectOwnerDied means that the object was lost with its owner node.
+	ReasonObjectOwnerDied
+	// ReasonObjectUnreachable means that the object could not be fetched from a node that may be alive.
+	ReasonObjectUnreachable
+	// ReasonObjectFreed means that the node does not know the object, because its last ref was released or its job has ended.
+	ReasonObjectFreed
 )
 
 var reasonNames = [...]string{
 	"NoReason", "ArgumentFailed", "RetriesExhausted", "LineageEvicted", "ActorCreationFailed", "ActorProcessDied", "ActorKilled", "ActorExited",
-	"ActorOutOfScope", "ActorStopped", "ActorOwnerDied",
+	"ActorOutOfScope", "ActorStopped", "ActorOwnerDied", "ObjectNotReconstructed", "ObjectOwnerDied", "ObjectUnreachable", "ObjectFreed",
 }
 
 // String returns the reason's name.
