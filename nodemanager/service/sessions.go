@@ -265,7 +265,7 @@ func (ss *sessionServer) welcome(s *session) {
 		CreditBytes: creditWindow, CreditCount: s.flow.grantedCount, ItemCreditBytes: lifecycle.ItemWindow,
 		NetworkAddress: ss.cfg.NetworkAddress, ClusterId: ss.cfg.ClusterID, BundleSelectors: true, SubmitNames: true, Priorities: true, Adopts: true,
 		CollectsItems: true,
-		Portable: !platform.Linux, TimeOptions: true, RetryBackoff: true,
+		Portable:      !platform.Linux, TimeOptions: true, RetryBackoff: true,
 		Limits: &mobulav1.Limits{
 			FrameBytes: wire.MaxPayload, InlineBytes: 100 << 10, NameBytes: uint32(ss.limits.name), Args: uint32(ss.limits.args),
 			Returns: ss.limits.returns, RefsPerValue: 40_000, JobBytes: ss.cfg.JobBytes, JobTasks: uint64(ss.cfg.JobTasks), StoreBytes: ss.cfg.StoreBytes,

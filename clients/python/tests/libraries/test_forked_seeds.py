@@ -2,7 +2,7 @@
 
 import torch
 
-from mobula._worker_process import reseed
+from mobula._worker.generators import reseed
 
 
 def test_a_worker_does_not_inherit_the_state_of_torch():

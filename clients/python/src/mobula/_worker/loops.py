@@ -307,7 +307,7 @@ def _waking(base: Any) -> asyncio.AbstractEventLoop:
                 return super().call_soon(callback, *args, context=context)
             schedule = functools.partial(self.call_soon_threadsafe, callback, *args, context=context)
             # As within one loop, the waiter continues only once the caller yields. `Event.set` is still going through its waiters.
-            return caller.call_soon(schedule) if isinstance(caller, _Grouped) else schedule()
+            return caller.call_soon(schedule) if issubclass(type(caller), _Grouped) else schedule()
 
     return GroupLoop()
 
