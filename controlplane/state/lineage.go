@@ -2,7 +2,6 @@ package state
 
 import (
 	"strings"
-	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -11,8 +10,8 @@ import (
 // dropping them at once would hold everybody up; an entry may add no more than MaxBatch a command, so the sweep keeps up.
 const sweepPerEntry = 4 * MaxBatch
 
-// takeoverTime is how long the lineage of a dead node is safe from eviction. Its holders take its objects over long before that.
-const takeoverTime = 10 * time.Minute
+// takeoverNs is how long the lineage of a dead node is safe from eviction. Its holders take its objects over long before that.
+const takeoverNs = 600e9 // ten minutes
 
 // putLineage records lineage, all of it or none.
 func (s *State) putLineage(c *mobulav1.PutLineage) *mobulav1.CommandResult {
@@ -71,13 +70,13 @@ func evictable(s *State, bytes uint64) (tasks []string) {
 	return nil
 }
 
-// isLongDead reports whether an epoch of a node has ended more than takeoverTime ago, or so long ago that its record is gone.
+// isLongDead reports whether an epoch of a node has ended more than takeoverNs ago, or so long ago that its record is gone.
 func isLongDead(s *State, node *mobulav1.NodeRef) bool {
 	r, exists := s.nodes.get(string(node.GetNodeId()))
 	if r.GetRef().GetEpoch() > node.GetEpoch() {
-		return s.now-r.GetRegisteredUnixNs() > int64(takeoverTime)
+		return s.now-r.GetRegisteredUnixNs() > takeoverNs
 	}
-	return !exists || dead(r) && s.now-r.GetEndedUnixNs() > int64(takeoverTime)
+	return !exists || dead(r) && s.now-r.GetEndedUnixNs() > takeoverNs
 }
 
 // deleteLineage drops lineage.

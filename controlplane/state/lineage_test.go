@@ -60,7 +60,7 @@ func TestAFullTableEvictsTheLineageOfNodesThatHaveLongBeenDead(t *testing.T) {
 	r.ok(register(4, 2))
 	r.want(codeLimit, owned(1, 6))
 	r = r.restore()
-	r.now += 2 * int64(takeoverTime)
+	r.now += 2 * takeoverNs
 	r.ok(nodeDead(3, 1))
 	r.want(codeLimit, owned(1, 6, 7, 8))
 	if !r.s.lineage.has(string(id16(3))) {
