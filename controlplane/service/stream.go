@@ -141,8 +141,8 @@ func (w *watch) sendEvents(events []*mobulav1.RecordEvent, upTo uint64) error {
 }
 
 // Every entry of the log wakes every stream, although few entries concern it. So a stream that was woken in vain pauses for idlePausePerStream
-// times the number of open streams. Idle streams then cost the same in a cluster of any size. A pause below idlePauseMin is left out.
-const idlePausePerStream, idlePauseMin = 50 * time.Microsecond, 2 * time.Millisecond
+// times the number of open streams. Idle streams then cost the same in a cluster of any size. A pause below shortestIdlePause is left out.
+const idlePausePerStream, shortestIdlePause = 50 * time.Microsecond, 2 * time.Millisecond
 
 // wait waits for the next change, or returns the status with which the stream ends. idle says that the last change has not concerned the stream.
 func (h *Handler) wait(ctx context.Context, changed <-chan struct{}, idle bool) error {
@@ -150,7 +150,7 @@ func (h *Handler) wait(ctx context.Context, changed <-chan struct{}, idle bool) 
 	if err := s.Err(); err != nil {
 		return Status(err)
 	}
-	if pause := time.Duration(h.streams.Load()) * idlePausePerStream; idle && pause >= idlePauseMin {
+	if pause := time.Duration(h.streams.Load()) * idlePausePerStream; idle && pause >= shortestIdlePause {
 		time.Sleep(pause)
 	}
 	select {

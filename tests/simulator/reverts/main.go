@@ -58,16 +58,16 @@ func main() {
 		if err != nil {
 			failed, found = true, "FAIL: "+err.Error()
 		}
-		fmt.Printf("Without the check that %s:\n  %s\n", r.check, found)
+		fmt.Printf("Without the check that %s:\n  %s\n", r.check, found) //nolint:forbidigo // This is main.
 	}
 	if failed {
-		os.Exit(1)
+		os.Exit(1) //nolint:forbidigo // This is main.
 	}
 }
 
 // apply returns the file without the check. root is the root of the module.
 func (r revert) apply(root string) (string, error) {
-	source, err := os.ReadFile(filepath.Join(root, r.file)) //nolint:gosec // The path is one of this program.
+	source, err := os.ReadFile(filepath.Join(root, r.file))
 	if count := strings.Count(string(source), r.text); err == nil && count != 1 {
 		err = fmt.Errorf("%s has %q %d times: update the list of reverts", r.file, r.text, count)
 	}
@@ -86,7 +86,7 @@ func (r revert) try(ctx context.Context, overlay string, build []string) (found 
 	}
 	simulator := filepath.Join(dir, "simulator.test")
 	arguments := slices.Concat(build[1:], []string{"-overlay", overlay, "-o", simulator, "./tests/simulator"})
-	if out, err := exec.CommandContext(ctx, build[0], arguments...).CombinedOutput(); err != nil { //nolint:gosec // The Makefile names the command.
+	if out, err := exec.CommandContext(ctx, build[0], arguments...).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build: %w\n%s", err, out)
 	}
 	runs := [][]string{{"-test.failfast", "-test.skip", "^TestSeeds$|Replay"}}
@@ -94,7 +94,7 @@ func (r revert) try(ctx context.Context, overlay string, build []string) (found 
 		runs = append(runs, []string{"-test.run", "^TestSeeds$", "-reports", "0", "-seed", strconv.Itoa(seed), "-seeds", strconv.Itoa(batchSeeds)})
 	}
 	for _, flags := range runs {
-		cmd := exec.CommandContext(ctx, simulator, flags...) //nolint:gosec // This program has built it.
+		cmd := exec.CommandContext(ctx, simulator, flags...)
 		cmd.Dir = "tests/simulator"
 		if out, err := cmd.CombinedOutput(); err != nil && violation.Match(out) {
 			return fmt.Sprintf("%s, with the flags %s", violation.Find(out), flags), nil
@@ -106,7 +106,7 @@ func (r revert) try(ctx context.Context, overlay string, build []string) (found 
 // extend writes an overlay into dir that also replaces the file, and returns its path.
 func (r revert) extend(overlay, dir string) (string, error) {
 	var files struct{ Replace map[string]string }
-	encoded, err := os.ReadFile(overlay) //nolint:gosec // The Makefile names the file.
+	encoded, err := os.ReadFile(overlay)
 	if err != nil {
 		return "", err
 	}

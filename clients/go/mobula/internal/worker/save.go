@@ -46,7 +46,7 @@ func (w *Worker) saveForReplay(c *call, in *core.Args, e *mobulav1.ErrorValue) {
 
 // isOfOtherWork reports whether an error says that another task has failed, or that an actor or an object was lost.
 func isOfOtherWork(e *mobulav1.ErrorValue) bool {
-	switch e.GetKind() { //nolint:exhaustive // The other kinds say that the task's own request was refused.
+	switch e.GetKind() { // The other kinds say that the task's own request was refused.
 	case mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, mobulav1.ErrorKind_ERROR_KIND_TIME_LIMIT_EXCEEDED, mobulav1.ErrorKind_ERROR_KIND_WORKER_CRASHED,
 		mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY, mobulav1.ErrorKind_ERROR_KIND_CANCELLED, mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
 		mobulav1.ErrorKind_ERROR_KIND_WORKER_START, mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED,
