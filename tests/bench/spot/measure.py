@@ -138,14 +138,14 @@ def measure() -> None:
             training.run(TASK_SECONDS, Progress())
             training.run(LAST_STEP_SECONDS, Progress(), submit=False)
         training.run(PERIOD_SECONDS, stable)
-        with ThreadPoolExecutor(1) as provider:
+        with ThreadPoolExecutor(1) as provider:  # A node of Ray dies with the thread that has started it, so that thread stays to the end.
             for _ in range(REPLACEMENTS):
                 replacement = provider.submit(replace_node)
                 training.run(PERIOD_SECONDS, unstable)
                 replacement.result(timeout=LAST_STEP_SECONDS)
-        in_time = len(unstable.seconds)
-        training.run(LAST_STEP_SECONDS, unstable, submit=False)
-        training.check()
+            in_time = len(unstable.seconds)
+            training.run(LAST_STEP_SECONDS, unstable, submit=False)
+            training.check()
     finally:
         ray.shutdown()
         cluster.shutdown()
