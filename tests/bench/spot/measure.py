@@ -138,14 +138,14 @@ def measure() -> None:
             training.run(TASK_SECONDS, Progress())
             training.run(LAST_STEP_SECONDS, Progress(), submit=False)
         training.run(PERIOD_SECONDS, stable)
-        with ThreadPoolExecutor(1) as provider:  # A node of Ray dies with the thread that has started it, so that thread stays to the end.
+        with ThreadPoolExecutor(1) as trainer:  # Only the main thread can start a node of Ray.
             for _ in range(REPLACEMENTS):
-                replacement = provider.submit(replace_node)
-                training.run(PERIOD_SECONDS, unstable)
-                replacement.result(timeout=LAST_STEP_SECONDS)
-            in_time = len(unstable.seconds)
-            training.run(LAST_STEP_SECONDS, unstable, submit=False)
-            training.check()
+                period = trainer.submit(training.run, PERIOD_SECONDS, unstable)
+                replace_node()
+                period.result()
+        in_time = len(unstable.seconds)
+        training.run(LAST_STEP_SECONDS, unstable, submit=False)
+        training.check()
     finally:
         ray.shutdown()
         cluster.shutdown()
