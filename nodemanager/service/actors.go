@@ -343,7 +343,7 @@ func (ab *actorTable) onKillActor(s *session, m *mobulav1.KillActor) error {
 			if ab.router.kill(callee, m); !m.GetNoRestart() {
 				return nil
 			}
-			ab.peering.recordKill(ab.kills, callee.id, ab.durable.forget)
+			ab.peering.recordKill(ab.kills, callee.id)
 		} else if callee != nil { // The id may be another node's alias of this node's actor.
 			a, aid, handle, m.ActorId = callee, callee.id, callee.handle, callee.id[:]
 		}

@@ -35,7 +35,7 @@ func (ab *actorTable) reportDeath(a *actor, death *mobulav1.ErrorValue) {
 			ab.handover.release(a)
 		}
 	case a.isAway() && (a.killed || death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED): // The kill may not reach the host.
-		ab.peering.recordKill(ab.kills, a.id, ab.durable.forget)
+		ab.peering.recordKill(ab.kills, a.id)
 	default:
 		ab.recordDeath(a, death, true)
 	}

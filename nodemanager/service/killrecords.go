@@ -23,24 +23,10 @@ type killRecords struct {
 	recorder *recorder.Recorder
 }
 
-// record records a final kill. If the actor is recorded as lost with its node, any node may restart it from its stored spec. record then calls
-// deleteSpec, and records the kill again in case a node has been faster.
-func (kr *killRecords) record(aid id.Actor, deleteSpec func(id.Actor)) {
-	command := func() *mobulav1.Command {
-		return &mobulav1.Command{Kind: &mobulav1.Command_EndActor{EndActor: &mobulav1.EndActor{ActorId: aid[:], NoRestart: true, Reason: killReason}}}
-	}
-	kr.recorder.Record(command(), func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
-		if r.GetCode() != mobulav1.ResultCode_RESULT_CODE_ENDED {
-			return
-		}
-		kr.read(aid, func(record *mobulav1.ActorRecord) {
-			if record.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST || !record.GetDetached() || record.GetMaxRestarts() == 0 {
-				return
-			}
-			deleteSpec(aid)
-			kr.recorder.Record(command(), nil)
-		})
-	})
+// record records a final kill. It also ends an actor that waits for a node.
+func (kr *killRecords) record(aid id.Actor) {
+	m := &mobulav1.EndActor{ActorId: aid[:], NoRestart: true, Reason: killReason}
+	kr.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_EndActor{EndActor: m}}, nil)
 }
 
 // check calls then under the lock, in a later event, and says whether a final kill of an actor is recorded.

@@ -47,7 +47,7 @@ type peeringMethods struct {
 	prepareLink     func(*sessionServer, *link, *mobulav1.Hello) (*os.File, error)
 	copyProgram     func(*sessionServer, *link, *programNeededError) error
 	askForActor     func(*actorResolver, context.Context, *session, id.Node, *mobulav1.GetActor, *mobulav1.Reply) error
-	recordKill      func(*killRecords, id.Actor, func(id.Actor))
+	recordKill      func(*killRecords, id.Actor)
 	checkKill       func(*killRecords, id.Actor, func(bool))
 	returnTask      func(*remoteObjects, *link, *task, *ownership.Object, []byte) bool
 	returnUnlinked  func(holdMover, *link, *task, *ownership.Object, []byte) bool
