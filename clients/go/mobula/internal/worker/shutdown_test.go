@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -39,4 +40,21 @@ func TestARestartedActorIsConstructedAfterItsPredecessorIsClosed(t *testing.T) {
 	query(h)
 	close(open)
 	h.ok(second)
+}
+
+// The race detector checks this test.
+func TestACallIsCancelledWhileItsWorkerInterruptsIt(t *testing.T) {
+	t.Parallel()
+	h := start(t)
+	g := h.uncancellableGate("running")
+	handle := h.call(1, uint32(aFunction), g.name)
+	g.wait(t)
+	var both sync.WaitGroup
+	for range 1000 {
+		both.Go(func() { h.w.cancel(handle, "the caller has cancelled it") })
+		both.Go(func() { h.w.interrupt("the worker is exiting", func(*call) bool { return true }) })
+	}
+	both.Wait()
+	close(g.open)
+	h.done(handle)
 }

@@ -270,15 +270,15 @@ func (w *Worker) flush() { _ = w.rt.Session.Flush() }
 
 // cancel cancels the context of a running call. A call that has not started runs with a cancelled context.
 func (w *Worker) cancel(handle uint64, reason string) {
+	why := &cancelled{reason: reason}
 	w.mu.Lock()
-	c := w.calls[handle]
 	var cancel context.CancelCauseFunc
-	if c != nil {
-		c.stopped, cancel = &cancelled{reason: reason}, c.cancel
+	if c := w.calls[handle]; c != nil {
+		c.stopped, cancel = why, c.cancel
 	}
 	w.mu.Unlock()
 	if cancel != nil {
-		cancel(c.stopped)
+		cancel(why)
 	}
 }
 
