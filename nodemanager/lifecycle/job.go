@@ -58,12 +58,18 @@ func (x *Executor) OutlivesDriver(j *Job, parent *Task) bool {
 	if parent != nil {
 		return !parent.StopsWithDriver()
 	}
-	for _, a := range x.actors { // the submitter is a goroutine or thread of one of these actors
+	// The submitter is a goroutine or thread of one of the actors. After the driver's exit, only work that outlives the driver remains.
+	return x.HasActorThatOutlivesDriver() || j.driverless
+}
+
+// HasActorThatOutlivesDriver reports whether the executor hosts an actor that outlives the driver.
+func (x *Executor) HasActorThatOutlivesDriver() bool {
+	for _, a := range x.actors {
 		if a.outlivesDriver {
 			return true
 		}
 	}
-	return j.driverless // only work that outlives the driver remains
+	return false
 }
 
 // StopsWithDriver reports whether the exit of the driver stops the task. A constructor or a call stops with its actor.

@@ -35,7 +35,10 @@ func (hr *holdRenewer) linkEnded(l *link, cause *mobulav1.ErrorValue) {
 
 // mayOutlast reports whether an object may be needed after the end of a link.
 func (hr *holdRenewer) mayOutlast(o *ownership.Object) bool {
-	return hr.isNeeded(o) && (o.SharedAcrossJobs || !jobOf(o).Ended()) && hr.cfg.Network != nil && !hr.loop.closing()
+	// Another job may have got a ref to a value on another node, so the end of the job does not show that the value is unused. The job's actors
+	// have ended with it.
+	useless := jobOf(o).Ended() && !o.SharedAcrossJobs && hr.remoteActors.ofHandle(o) != nil
+	return hr.isNeeded(o) && !useless && hr.cfg.Network != nil && !hr.loop.closing()
 }
 
 // move separates a borrowed object from its upstream, and asks the owner for a hold.

@@ -59,8 +59,7 @@ func (cf *copyFinder) search(o *ownership.Object, v *ownership.Value, from copyS
 	if from.lost.session == nil && !cf.peers.hasDied(from.lost.ref()) {
 		x.peers = append(x.peers, from.lost.ref())
 	}
-	needed := o.SharedAcrossJobs || !jobOf(o).Ended()
-	if !needed || cf.cfg.Network == nil || cf.loop.closing() || len(x.peers)+len(cf.holdersOf(o)) == 0 && !cf.keeper.keeps(o, from.lost) {
+	if cf.cfg.Network == nil || cf.loop.closing() || len(x.peers)+len(cf.holdersOf(o)) == 0 && !cf.keeper.keeps(o, from.lost) {
 		return false
 	}
 	for _, r := range v.Refs {
