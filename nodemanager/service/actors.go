@@ -74,7 +74,7 @@ type recordRevoker interface {
 // deletes the spec when no node must restart the actor.
 type actorPersister interface {
 	checkSize(a *actor)
-	storeCode(a *actor)
+	onCreation(a *actor)
 	persist(a *actor)
 	onFirstCheckpoint(a *actor)
 	forget(aid id.Actor)
@@ -161,7 +161,7 @@ func (ab *actorTable) create(t *task) {
 	default:
 		ab.recordCreation(a, nil)
 		ab.tasks.schedule(t)
-		ab.durable.storeCode(a)
+		ab.durable.onCreation(a)
 	}
 }
 

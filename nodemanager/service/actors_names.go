@@ -88,7 +88,7 @@ func (ab *actorTable) onClaimAnswered(a *actor, r *mobulav1.CommandResult, faile
 		}
 		late.Stop()
 		ab.loop.applyLifecycleEffects()
-		ab.durable.storeCode(a)
+		ab.durable.onCreation(a)
 		return true
 	}
 	if decide() {

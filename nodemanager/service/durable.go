@@ -34,8 +34,8 @@ const (
 // actorRestorer restarts it.
 //
 // Invariants:
-//   - An owner stores a complete spec at most once, and only if it has the actor's code and all of its arguments. A ref inside an argument
-//     may be stored as an id only.
+//   - An owner stores a complete spec only if it has the actor's code and all of its arguments. It does so at the creation if it can, and
+//     otherwise when the constructor has returned. A ref inside an argument may be stored as an id only. Such a spec is written both times.
 //   - If the code is too large for the spec, the first constructor waits until durableCode has stored the code, or has failed to.
 //   - The owner warns the driver if a durable actor cannot survive it.
 //
@@ -66,6 +66,21 @@ func (da *durableActors) persist(a *actor) {
 		return
 	}
 	da.peering.persistActor(da, a)
+}
+
+// persistAtOnce stores the spec of a new actor whose inputs are ready, because its node may be lost before the constructor returns.
+func (da *durableActors) persistAtOnce(a *actor) {
+	if a.persisted || a.spec.raw == nil {
+		return
+	}
+	inputs := a.spec.refs[:a.spec.args:a.spec.args]
+	if a.tmpl.code != nil && a.spec.code == nil {
+		inputs = append(inputs, a.tmpl.code)
+	}
+	if !slices.ContainsFunc(inputs, func(o *ownership.Object) bool { return !da.isInline(o) }) {
+		da.persist(a)
+		a.persisted = len(a.spec.refs) == int(a.spec.args) && !slices.ContainsFunc(inputs, func(o *ownership.Object) bool { return len(o.Value().Refs) > 0 })
+	}
 }
 
 // persistNow is persist for an actor that needs it.
@@ -120,7 +135,7 @@ func (da *durableActors) persistNow(a *actor) {
 
 // checkSize warns at the creation of a durable actor if its code or an argument is known to be too large. The driver may exit before the
 // constructor returns, and would then miss the warning of persist. If the code must be stored in parts, checkSize makes the constructor wait
-// for storeCode.
+// for store.
 func (da *durableActors) checkSize(a *actor) {
 	if !da.actors.isDurable(a) || a.creation.forwardedHere() {
 		return
@@ -143,17 +158,20 @@ func (da *durableActors) checkSize(a *actor) {
 // isStored reports whether an object, which may be nil, has a value that is too large to be inline.
 func isStored(o *ownership.Object) bool { return o != nil && o.Value() != nil && o.Value().Stored }
 
-// storeCode stores the code for which an actor's constructor waits, and then lets the constructor run. It is called once the actor's record is
-// queued and its name is granted, so that nothing is stored if get_if_exists finds another actor.
-func (da *durableActors) storeCode(a *actor) {
-	if !a.spec.awaitsCode || a.creation.Done() {
-		return
+// onCreation stores what an actor needs to survive this node. It is called once the actor's record is queued and its name is granted, so that
+// nothing is stored if get_if_exists finds another actor.
+func (da *durableActors) onCreation(a *actor) {
+	if da.actors.isDurable(a) && !a.creation.Done() {
+		da.peering.storeDurable(da, a)
 	}
-	da.peering.storeCode(da, a)
 }
 
-// storeCodeNow is storeCode for an actor that needs it.
-func (da *durableActors) storeCodeNow(a *actor) {
+// store is onCreation for a durable actor. If the constructor waits for its code to be stored, store then lets the constructor run.
+func (da *durableActors) store(a *actor) {
+	if !a.spec.awaitsCode {
+		da.persistAtOnce(a)
+		return
+	}
 	o, v := a.tmpl.code, a.tmpl.code.Value()
 	a.spec.awaitsCode, da.used = false, true
 	if !isStored(o) { // The code was lost while the actor waited for its name. The constructor reports that.
@@ -174,6 +192,7 @@ func (da *durableActors) storeCodeNow(a *actor) {
 				da.giveUpCode(a, fmt.Sprintf("their code could not be stored: %v", err))
 			default:
 				a.spec.code, a.spec.codeIsNew = code, true
+				da.persistAtOnce(a)
 			}
 			da.releaseConstructor(a)
 		})

@@ -104,7 +104,10 @@ func (lr *lineageRecords) recordTask(t *task) {
 		case v.Failed:
 			lr.revoke(t.tmpl.job, o.ID)
 		case v.Stored || v.Size > lineageValueMax:
-			lr.recordOf(t.tmpl.job, o, 0, ownertransfer.DepthMax)
+			// The arguments may have had no records when the peer began to hold the result.
+			if lr.recordOf(t.tmpl.job, o, 0, ownertransfer.DepthMax) != nil && lr.isHeldByPeer(o) {
+				lr.write(o)
+			}
 		case !isHandleOfLocal(o) && lr.isHeldByPeer(o):
 			if r := t.tmpl.job.lineage.records.Get(o.ID); r != nil && r.Replaceable() {
 				lr.revoke(t.tmpl.job, o.ID)

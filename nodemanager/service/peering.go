@@ -52,7 +52,7 @@ type peeringMethods struct {
 	returnTask      func(*remoteObjects, *link, *task, *ownership.Object, []byte) bool
 	returnUnlinked  func(holdMover, *link, *task, *ownership.Object, []byte) bool
 	returnCall      func(*remoteObjects, *link, *task, *ownership.Object, []byte) bool
-	storeCode       func(*durableActors, *actor)
+	storeDurable    func(*durableActors, *actor)
 	releaseSpec     func(*specKeeper, *actor)
 	repeatAtCreator func(*reconstructor, *link, *actor, []*task)
 	searchRoute     func(*callRouter, *route)
@@ -108,7 +108,7 @@ func allPeeringMethods() peeringMethods {
 		returnTask:      (*remoteObjects).returnFunctionResult,
 		returnUnlinked:  holdMover.askOwnerInstead,
 		returnCall:      (*remoteObjects).returnCallResult,
-		storeCode:       (*durableActors).storeCodeNow,
+		storeDurable:    (*durableActors).store,
 		releaseSpec:     (*specKeeper).releaseIfUnused,
 		repeatAtCreator: (*reconstructor).repeatAtCreator,
 		searchRoute:     (*callRouter).runSearch,

@@ -163,9 +163,21 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 		return "its owner was lost, and its job has ended"
 	case x.op.Kind == scenario.Put && !x.op.Stored || isSmallResult:
 		return ""
+	case slices.ContainsFunc(x.passed, func(y *work) bool { return preventsRecord(y, x) }):
+		return "its owner was lost, and a ref inside its arguments had no record"
 	default:
 		return when(x.op.Kind != scenario.Task || x.op.Items > 0 || h.lostAttempts(x) >= x.op.Retries, "its owner was lost, and it cannot be replayed")
 	}
+}
+
+// preventsRecord reports whether a task's spec cannot be recorded, because it names work of the same owner that cannot be replayed and had no
+// value when the task ended.
+func preventsRecord(named, task *work) bool {
+	if named.owner() != task.owner() || named.op.Kind != scenario.Call && (named.op.Kind != scenario.Task || named.op.Retries > 0) || len(task.runs) == 0 {
+		return false
+	}
+	ended := task.runs[len(task.runs)-1].finished
+	return !slices.ContainsFunc(named.runs, func(r *run) bool { return r.finished != 0 && (ended == 0 || r.finished < ended) })
 }
 
 // isCommitted reports whether what a node has recorded at some time must have been committed before the node was lost.
@@ -216,6 +228,10 @@ func (h *history) lostAttempts(x *work) int {
 // deaths counts the faults and the kills that can have used up a restart of an actor.
 func (h *history) deaths(x *work) int {
 	deaths := x.kills + count(x.received, func(p *process) bool { return p.end == crashed || p.node.isLost() })
+	deaths += count(x.received, func(p *process) bool { // Nobody knows whether the lost node had restarted the actor after the crash.
+		later := x.received[slices.Index(x.received, p)+1:]
+		return p.end == crashed && p.node.isLost() && !slices.ContainsFunc(later, func(q *process) bool { return q.node == p.node })
+	})
 	return deaths + count(h.hops(x), func(hop hop) bool {
 		started := slices.ContainsFunc(x.received, func(p *process) bool { return p.node == hop.to })
 		return hop.to.isLost() && !started || x.op.Retries == 0 && hop.link.broken && !h.hadStarted(x, hop.link.closed)
