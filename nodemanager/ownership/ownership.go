@@ -93,9 +93,10 @@ type overflow struct {
 	holds          []holds
 	subs           []subscription
 	waiters        []any
-	stamp          uint64 // see Suspect.Stamp; 0 if the object has got a hold since it was last a suspect
-	watched        bool   // see Directory.Watch
-	watchedHolders bool   // see Directory.WatchHolders
+	successor      *Object // see Directory.MoveHolds
+	stamp          uint64  // see Suspect.Stamp; 0 if the object has got a hold since it was last a suspect
+	watched        bool    // see Directory.Watch
+	watchedHolders bool    // see Directory.WatchHolders
 }
 
 type holds struct {
@@ -457,13 +458,20 @@ func (d *Directory) maybeFree(o *Object) {
 		d.Supersede(o)
 		d.effects = append(d.effects, Effect{Kind: Freed, Object: o})
 		for _, r := range o.refs() {
-			r.internal--
-			if !r.held() {
-				d.release = append(d.release, r)
-			} else {
-				d.reportRelease(r)
-			}
+			d.releaseLater(r)
 		}
+		if o.overflow != nil && o.overflow.successor != nil {
+			d.releaseLater(o.overflow.successor)
+		}
+	}
+}
+
+// releaseLater drops an internal hold while maybeFree runs.
+func (d *Directory) releaseLater(o *Object) {
+	if o.internal--; o.held() {
+		d.reportRelease(o)
+	} else {
+		d.release = append(d.release, o)
 	}
 }
 
@@ -499,7 +507,8 @@ func (d *Directory) Each(f func(*Object)) {
 // Supersede removes an object from the index, so that another object can be created with its id. Existing holders keep the old object.
 func (d *Directory) Supersede(o *Object) { d.objects.remove(o) }
 
-// MoveHolds moves the sessions' holds from a superseded object to its successor, because sessions hold objects by id.
+// MoveHolds moves the sessions' holds from a superseded object to its successor, because sessions hold objects by id. A task or a value
+// that still refers to the old object can give that id to a session, so the old object holds its successor.
 func (d *Directory) MoveHolds(old, successor *Object) {
 	successor.clearStamp()
 	successor.holder, successor.holds, successor.at = old.holder, old.holds, old.at
@@ -512,6 +521,10 @@ func (d *Directory) MoveHolds(old, successor *Object) {
 		for _, h := range more {
 			d.heldBy(h.session).objects[h.at] = successor
 		}
+	}
+	if old.internal > 0 {
+		old.ensureOverflow().successor = successor
+		d.Retain(successor)
 	}
 	d.maybeFree(old)
 }

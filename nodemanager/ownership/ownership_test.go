@@ -195,6 +195,24 @@ func TestSupersededObjectLivesForItsHolders(t *testing.T) {
 	}
 }
 
+func TestASupersededObjectHoldsItsSuccessor(t *testing.T) {
+	t.Parallel()
+	d := New(Seed{})
+	old := create(t, d, 1)
+	d.Retain(old)
+	d.Resolve(old, &Value{})
+	d.Supersede(old)
+	again := create(t, d, 1)
+	d.MoveHolds(old, again)
+	d.Resolve(again, &Value{})
+	if d.Lookup(oid(1)) != again {
+		t.Fatal("the id is unknown, although a task still refers to it")
+	}
+	if d.Drop(old); again.Live() {
+		t.Error("the successor has outlived all holds")
+	}
+}
+
 // oracle is the directory as a beginner would write it: lists of holds, reachability by repeated search.
 type oracle struct {
 	sessions map[int]map[Session]int

@@ -292,6 +292,9 @@ func (h *history) reasonToFailCall(x *work, kind mobulav1.ErrorKind) string {
 		if interruptions > x.op.Retries && slices.Contains(interruptedKinds, kind) {
 			return "the call has no retries left"
 		}
+		if interruptions > 0 && x.stopped != 0 && slices.Contains(interruptedKinds, kind) {
+			return "a cancelled call is not retried"
+		}
 		if interruptions > 0 && x.op.Stored && !h.isHeld(actor) && slices.Contains(deadKinds, kind) {
 			return "the result is lost, and its actor is no longer held"
 		}

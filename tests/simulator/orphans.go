@@ -103,7 +103,14 @@ func (vars variables) held() (works []*work) {
 func (h *history) abandonOrphans() {
 	var reached map[*work]bool
 	for _, x := range h.works {
-		if x.abandoned != "" || x.op.Kind == scenario.Call || !h.hasLostCreator(x) {
+		if x.abandoned != "" || x.op.Kind == scenario.Call {
+			continue
+		}
+		if !h.hasLostCreator(x) {
+			// The host of a named actor may have become its owner. The actor is then an orphan after the loss of that host.
+			if x.op.Name != "" && !x.op.Detached && x.parent.work != nil && slices.ContainsFunc(h.hosts(x), (*node).isLost) {
+				h.abandonIfNameIsWanted(x)
+			}
 			continue
 		}
 		if reached == nil {
@@ -116,12 +123,16 @@ func (h *history) abandonOrphans() {
 		case !reached[x]:
 			x.abandoned = "it is an orphan that nobody can reach"
 		case x.op.Name != "":
-			wantsName := func(other *work) bool {
-				return other != x && other.job == x.job && !other.op.GetIfExists && len(other.runs) == 0 && !other.failed
-			}
-			x.abandoned = when(slices.ContainsFunc(h.named(x.op.Name), wantsName), "it is an orphan whose name another actor takes")
+			h.abandonIfNameIsWanted(x)
 		}
 	}
+}
+
+func (h *history) abandonIfNameIsWanted(x *work) {
+	wantsName := func(other *work) bool {
+		return other != x && other.job == x.job && !other.op.GetIfExists && len(other.runs) == 0 && !other.failed
+	}
+	x.abandoned = when(slices.ContainsFunc(h.named(x.op.Name), wantsName), "it is an orphan whose name another actor takes")
 }
 
 // mustStopOrphan reports whether the nodes can tell that some work is an orphan, and what it holds.
