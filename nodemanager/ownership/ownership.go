@@ -325,7 +325,7 @@ func (d *Directory) Resolve(o *Object, v *Value) (first bool) {
 		if len(m.waiters) > 0 {
 			d.effects = append(d.effects, Effect{Kind: ArgReady, Object: o, Waiters: m.waiters})
 		}
-		if m.subs, m.waiters = nil, nil; len(m.holds) == 0 && !m.watched && !m.watchedHolders {
+		if m.subs, m.waiters = nil, nil; len(m.holds) == 0 && !m.watched && !m.watchedHolders && m.successor == nil {
 			o.overflow = nil
 		}
 	}

@@ -200,10 +200,10 @@ func TestASupersededObjectHoldsItsSuccessor(t *testing.T) {
 	d := New(Seed{})
 	old := create(t, d, 1)
 	d.Retain(old)
-	d.Resolve(old, &Value{})
 	d.Supersede(old)
 	again := create(t, d, 1)
 	d.MoveHolds(old, again)
+	d.Resolve(old, &Value{})
 	d.Resolve(again, &Value{})
 	if d.Lookup(oid(1)) != again {
 		t.Fatal("the id is unknown, although a task still refers to it")
