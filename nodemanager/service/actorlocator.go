@@ -87,6 +87,10 @@ func (al *actorLocator) answer(aid id.Actor) (*mobulav1.ActorLocation, *mobulav1
 	case a == nil && !isBorrowed(handle) && handle.Value() != nil && handle.Value().Failed:
 		m.State = mobulav1.ActorLocation_STATE_DEAD
 		return m, notCreated(aid, handle)
+	default: // The handle's owner may be out of reach. Only that node knows whether the id is an alias.
+		if b, ok := handle.Producer.(*borrowedObject); ok && b.owner.Known() && !al.peers.hasDied(b.owner) {
+			m.Next = append(m.Next, b.owner.Encode())
+		}
 	}
 	return m, nil
 }

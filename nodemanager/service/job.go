@@ -15,6 +15,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/internal/spelling"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
 	"github.com/mobula-dev/mobula/nodemanager/peerref"
 	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
@@ -117,6 +118,8 @@ type jobSpillback struct {
 type jobLineage struct {
 	reconstruction.Job
 	records ownertransfer.Records
+	// postponed has the objects that are held by peers and have no record yet, by the pending object that their specs name.
+	postponed map[*ownership.Object]map[*ownership.Object]bool
 }
 
 // String names the job for people.

@@ -76,7 +76,47 @@ func (lr *lineageRecords) write(o *ownership.Object) bool {
 		return false
 	}
 	r := lr.recordOf(j, o, lineageValueMax, ownertransfer.DepthMax)
+	if r == nil && t != nil {
+		if need := t.pendingNeed(); need != nil {
+			j.lineage.postpone(o, need)
+		}
+	}
 	return r != nil && j.lineage.records.Write(recordStore{lr, j}, r)
+}
+
+// pendingNeed returns an object whose value a record of the task's spec must wait for, or nil. That is a pending result of this node that has
+// no record, such as the result of a call.
+func (t *task) pendingNeed() *ownership.Object {
+	j, refs := t.tmpl.job, t.refs
+	if a := t.actor(); a != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
+		refs = a.spec.refs
+	} else if !t.repeatable() {
+		return nil
+	}
+	for _, o := range refs {
+		if o.Value() == nil && ownedHere(j, o) && !isHandleOfLocal(o) && j.lineage.records.Get(o.ID) == nil {
+			return o
+		}
+	}
+	return nil
+}
+
+// postpone notes that an object can get a record only after another one has its value.
+func (l *jobLineage) postpone(o, need *ownership.Object) {
+	if l.postponed == nil {
+		l.postponed = make(map[*ownership.Object]map[*ownership.Object]bool)
+	}
+	if l.postponed[need] == nil {
+		l.postponed[need] = make(map[*ownership.Object]bool)
+	}
+	l.postponed[need][o] = true
+}
+
+// takePostponed returns and forgets the objects whose records have waited for a value.
+func (l *jobLineage) takePostponed(need *ownership.Object) map[*ownership.Object]bool {
+	waiting := l.postponed[need]
+	delete(l.postponed, need)
+	return waiting
 }
 
 // mayOutliveNode reports whether a job may need the result of a task, or a put if t is nil, after the loss of this node.
@@ -104,15 +144,17 @@ func (lr *lineageRecords) recordTask(t *task) {
 		case v.Failed:
 			lr.revoke(t.tmpl.job, o.ID)
 		case v.Stored || v.Size > lineageValueMax:
-			// The arguments may have had no records when the peer began to hold the result.
-			if lr.recordOf(t.tmpl.job, o, 0, ownertransfer.DepthMax) != nil && lr.isHeldByPeer(o) {
-				lr.write(o)
-			}
+			lr.recordOf(t.tmpl.job, o, 0, ownertransfer.DepthMax)
 		case !isHandleOfLocal(o) && lr.isHeldByPeer(o):
 			if r := t.tmpl.job.lineage.records.Get(o.ID); r != nil && r.Replaceable() {
 				lr.revoke(t.tmpl.job, o.ID)
 			}
 			lr.write(o)
+		}
+		for waiting := range t.tmpl.job.lineage.takePostponed(o) {
+			if lr.dir.Lookup(waiting.ID) == waiting {
+				lr.write(waiting)
+			}
 		}
 	}
 }

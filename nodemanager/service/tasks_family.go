@@ -70,7 +70,7 @@ func (w *worker) submitsForDetached(parent *lifecycle.Task, handle uint64) bool 
 // runsForDetached reports whether a worker has an actor or a task that outlives the driver.
 func (ts *taskTable) runsForDetached(w *worker) bool {
 	// After the driver's exit, a worker without such work may still run the tasks that the exit has stopped.
-	hasStopped := w.job.Driverless() && len(w.abandoned) > 0 && !w.HasActorThatOutlivesDriver()
+	hasStopped := w.job.Driverless() && w.Tasks()+len(w.abandoned) > 0 && !w.HasActorThatOutlivesDriver()
 	return !hasStopped && w.submitsForDetached(nil, 0) || slices.ContainsFunc(ts.running.slots(), func(s handleSlot) bool {
 		return s.task != nil && s.task.worker() == w && !s.task.StopsWithDriver()
 	})

@@ -256,6 +256,9 @@ func (h *history) reasonToDie(x *work) string {
 		return "the actor has no restarts left"
 	case creator.isLost() && (len(x.runs) == 0 || !h.isCommitted(creator, x.runs[0].began)):
 		return "the actor's creator was lost before the actor was recorded"
+	case creator.isLost() && slices.ContainsFunc(x.args, func(arg *work) bool { return arg.op.Stored }) &&
+		slices.ContainsFunc(h.hosts(x), (*node).isLost) && x.liveIncarnation() == nil:
+		return "the actor's large argument is lost with its creator and its host"
 	case len(x.runs) == 0 && x.op.Name != "" && h.disturbed(creator, x.at, h.clock.Now()):
 		return "there is no majority"
 	case x.op.Name != "" && len(x.runs) == 0 && !x.op.GetIfExists && len(h.named(x.op.Name)) > 1:

@@ -50,8 +50,18 @@ func (w *world) hangs(fail failure) {
 		waiting = first
 	}
 	for _, r := range waiting {
-		fail(hang, r.waiting.work, "%v has waited since %v in %v", r, r.waiting.since, r.waiting.op)
+		if !w.history.awaitsUnreachableBundle(r.waiting.work) {
+			fail(hang, r.waiting.work, "%v has waited since %v in %v", r, r.waiting.since, r.waiting.op)
+		}
 	}
+}
+
+// awaitsUnreachableBundle reports whether a task of a placement group may be waiting for a live node that its owner cannot reach. The task then
+// waits with a warning, as it does for missing resources.
+func (h *history) awaitsUnreachableBundle(x *work) bool {
+	return x != nil && x.op.Kind == scenario.Task && x.group != nil && len(x.runs) == 0 && slices.ContainsFunc(h.nodes, func(n *node) bool {
+		return !n.isDown() && slices.ContainsFunc(h.partitions, func(p *partition) bool { return p.separates(x.owner(), n) && p.until > h.clock.Now() })
+	})
 }
 
 // survivors finds the work that should have stopped with its driver.
