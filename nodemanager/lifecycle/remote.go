@@ -69,7 +69,7 @@ func (l *Machine) requeue(t *Task, p placement) {
 	l.sched.Requeue(&t.Sched, p.front, p.isolate, l.now)
 }
 
-// RemoteGone records that a remote node is unreachable. tasks are the tasks that it had, in order. A task that is queued again uses up
+// RemoteGone records that a remote node is unreachable. tasks are the tasks that it had, in order. A task that was sent uses up
 // one retry, because it may have run on that node. Its actors may still run there, so they await their host.
 func (l *Machine) RemoteGone(x *Executor, tasks []*Task, cause *mobulav1.ErrorValue, now int64) {
 	l.now, x.gone = now, true
@@ -77,6 +77,7 @@ func (l *Machine) RemoteGone(x *Executor, tasks []*Task, cause *mobulav1.ErrorVa
 		if t.phase == done || t.Spec.Kind == Call { // calls are handled with their actors
 			continue
 		}
+		sent := t.Run != 0
 		l.unassign(t)
 		switch {
 		case t.Spec.Kind == Creation: // it uses the actor's restarts instead of retries
@@ -85,6 +86,8 @@ func (l *Machine) RemoteGone(x *Executor, tasks []*Task, cause *mobulav1.ErrorVa
 			l.Routing().awaitHost(t.actor, cause)
 		case t.Stopped() != nil:
 			l.fail(t, t.Stopped())
+		case !sent:
+			l.requeue(t, placement{front: true})
 		case !t.mayRetry():
 			l.fail(t, t.crashError(cause, true))
 		default:

@@ -21,7 +21,7 @@ import (
 //   - The next incarnation is not scheduled before the previous one is known to have exited.
 //   - The host keeps this node's hold on the handle until that goroutine has returned.
 //
-// follow, ask and afterLoss run without the lock.
+// follow, finish, ask and afterLoss run without the lock.
 type hostFinder struct {
 	*shared
 	loop    *eventLoop
@@ -41,6 +41,8 @@ type hostSearch struct {
 	started bool // the owner has had the outcome of the incarnation's constructor
 	absent  bool // the host does not have the actor
 	over    bool
+	// retained says that the search holds the handle. Values on the host may contain it, and their records outlive the host.
+	retained bool
 }
 
 // actorsAt returns the actors of this node that the peer of a link runs or is creating.
@@ -70,13 +72,16 @@ func (hf *hostFinder) linkEnded(l *link, cause *mobulav1.ErrorValue) {
 		a.noteHost(x.host)
 		if hf.loop.goBackground(func() { hf.follow(x) }) {
 			hf.settler.begin(l)
+			if x.retained = a.handle.Live() && a.MayRestart(); x.retained {
+				hf.dir.Retain(a.handle)
+			}
 		}
 	}
 }
 
 // follow returns once the actor no longer awaits its host, or the node closes.
 func (hf *hostFinder) follow(x *hostSearch) {
-	defer hf.loop.locked(func() { hf.settler.end(x.lost) })
+	defer hf.finish(x)
 	a, reached := x.actor, time.Now()
 	hf.settler.repeat(backoff.New(recordRetry, recordRetryMax), func(change context.Context) (done bool) {
 		if hf.loop.locked(func() { done = x.over || !a.AwaitsHost() || hf.loop.closing() }); done {
@@ -102,6 +107,18 @@ func (hf *hostFinder) follow(x *hostSearch) {
 		}
 		return x.over
 	})
+}
+
+// finish ends a search. After the host's death, the handle stays held until the host's values have new owners.
+func (hf *hostFinder) finish(x *hostSearch) {
+	hf.loop.locked(func() { hf.settler.end(x.lost) })
+	if !x.retained {
+		return
+	}
+	if hf.peers.hasDied(x.lost.ref()) {
+		hf.settler.await(x.lost)
+	}
+	hf.loop.locked(func() { hf.dir.Drop(x.actor.handle) })
 }
 
 // ask asks the host to reattach the actor.

@@ -55,9 +55,7 @@ func TestTheCreatorOfADurableActorIsWarnedIfItsSpecHasNoRoom(t *testing.T) {
 	d, wk := w.pythonDriver()
 	actor := d.submit(d.template(anActor, durableActor))
 	constructor := wk.executes(actor)
-	release := w.control.hold()
+	d.warnedOf("table is full") // The spec is written before the constructor returns.
 	wk.done(constructor, "made")
 	d.result(actor, 0)
-	release()
-	d.warnedOf("table is full")
 }

@@ -159,9 +159,10 @@ func (sb *spillback) templateNumber(l *link, t *template) uint32 {
 	return number
 }
 
-// forward sends a task to the peer of a link, or adds it to the backlog if there is no credit.
+// forward sends a task to the peer of a link, or adds it to the backlog if there is no credit. It also does that if the connection is
+// lost and the link has not ended yet, because a task that was never sent keeps its retries.
 func (sb *spillback) forward(l *link, t *task) {
-	if l.sentCount >= l.mayCount || l.sentBytes+wire.MaxPayload > l.mayBytes || len(l.backlog) > 0 {
+	if l.sentCount >= l.mayCount || l.sentBytes+wire.MaxPayload > l.mayBytes || len(l.backlog) > 0 || l.channel != nil && l.channel.ConnectionLost() {
 		l.backlog = append(l.backlog, t)
 		return
 	}

@@ -170,11 +170,14 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 	}
 }
 
-// preventsRecord reports whether a task's spec cannot be recorded, because it names work of the same owner that cannot be replayed and had no
-// value when the task ended.
+// preventsRecord reports whether a task's spec cannot be recorded, because it names work of the same owner that cannot be replayed, and that
+// is large or had no value when the task ended.
 func preventsRecord(named, task *work) bool {
 	if named.owner() != task.owner() || named.op.Kind != scenario.Call && (named.op.Kind != scenario.Task || named.op.Retries > 0) || len(task.runs) == 0 {
 		return false
+	}
+	if named.op.Stored {
+		return true
 	}
 	ended := task.runs[len(task.runs)-1].finished
 	return !slices.ContainsFunc(named.runs, func(r *run) bool { return r.finished != 0 && (ended == 0 || r.finished < ended) })
