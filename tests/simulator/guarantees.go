@@ -146,6 +146,11 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 			return "a node that it needs is unreachable"
 		}
 	}
+	if x.op.Stored && slices.ContainsFunc(h.works, func(a *work) bool {
+		return a.op.Detached && slices.Contains(a.passed, x) && a.owner().isLost() && (x.kept[reader] > a.owner().lost || reader == owner && x.job.hasEnded())
+	}) {
+		return "it is a large value in the arguments of a detached actor, whose owner was lost"
+	}
 	if !owner.isLost() || h.hasCopy(x) {
 		return ""
 	}
