@@ -47,6 +47,9 @@ func (l *Machine) Draining(x *Executor, last bool, now int64) {
 	}
 }
 
+// IsAboutToLeave reports whether a draining node waits only for the calls of its actors.
+func (x *Executor) IsAboutToLeave() bool { return x.onlyCallsLeft }
+
 // Declined records that a remote node has not started a task and will not run it. The task is queued locally again, and Declined returns
 // true. If the task was stopped in the meantime, it fails instead.
 func (l *Machine) Declined(t *Task, now int64) (queued bool) {

@@ -150,15 +150,18 @@ func (dn *drainer) leaveWhenIdle() {
 	}
 }
 
-// neededByPeers counts the values in this node's store that peers hold. It is called without the node's lock.
+// neededByPeers counts the large values that peers hold, and that this node stores or owns. It is called without the node's lock.
 func (dn *drainer) neededByPeers() (count int, size uint64, err error) {
 	err = scan(dn.ctx, dn.loop, dn.dir.All(), scanPiece, func(o *ownership.Object) {
-		v := o.Value()
-		if v == nil || !v.Stored || dn.remote.get(o.ID) != nil {
+		v, remote := o.Value(), dn.remote.get(o.ID)
+		if v == nil || !v.Stored || remote != nil && isBorrowed(o) {
 			return
 		}
 		holders, _ := o.Holders()
-		if slices.ContainsFunc(holders, func(s ownership.Session) bool { h := dn.loop.session(s); return h != nil && h.link != nil }) {
+		if slices.ContainsFunc(holders, func(s ownership.Session) bool {
+			h := dn.loop.session(s)
+			return h != nil && h.link != nil && (remote == nil || h.link.node != remote.link.node)
+		}) {
 			count, size = count+1, size+v.Size
 		}
 	}, nil)

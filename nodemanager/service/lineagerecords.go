@@ -159,6 +159,9 @@ func (lr *lineageRecords) recordTask(t *task) {
 	}
 }
 
+// taskRepeated is onRetry for a reconstruction.
+func (lr *lineageRecords) taskRepeated(run *task) { lr.peering.revokeRetried(lr, run) }
+
 // onRetry revokes the records of a task that has used its last retry, because a new owner would run the task once more.
 func (lr *lineageRecords) onRetry(t *task) {
 	if j := t.tmpl.job; t.actor() == nil && !t.HasRetries() {

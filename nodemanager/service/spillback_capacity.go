@@ -24,6 +24,8 @@ type remoteCapacity struct {
 	declined     bool   // the peer cannot run tasks of this template
 	next         int64  // the earliest time of the next request, after a report without free capacity
 
+	idleSince int64 // since when tasks have waited for a draining peer that has none of them; 0 if they do not
+
 	offer     standby.Offer
 	ahead     string // the work that goes first on the peer, in words
 	contested bool   // the template has had competitors on the peer, so its tasks there may be standby tasks
@@ -73,6 +75,19 @@ func (p *remoteCapacity) occupy(own, holds bool) {
 	}
 }
 
+// outwaitsDrain reports whether a draining peer gets tasks after all. The tasks of a placement group can run only in their bundle, which moves
+// when the peer has left, and the drain may be waiting for those tasks. So they are sent if the peer has stayed for a while without any of them.
+func (p *remoteCapacity) outwaitsDrain(l *link, t *template, now int64) bool {
+	if t.group == nil || t.kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION || len(t.routing.targets) != 1 || p.taken > 0 || l.IsAboutToLeave() {
+		p.idleSince = 0
+		return false
+	}
+	if p.idleSince == 0 {
+		p.idleSince = now
+	}
+	return now-p.idleSince >= int64(drainCallWindow)
+}
+
 // capacityAt returns how many more tasks of a template the peer of a link accepts. If there is no free capacity, it requests a new report.
 func (sb *spillback) capacityAt(l *link, t *template) int {
 	p := l.capacity[t]
@@ -85,7 +100,7 @@ func (sb *spillback) capacityAt(l *link, t *template) int {
 		sb.templateNumber(l, t)
 	}
 	switch free := int(p.total) - int(p.taken); {
-	case p.declined || l.draining:
+	case p.declined || l.draining && !p.outwaitsDrain(l, t, sb.loop.now()):
 		return 0
 	case free > 0:
 		return free

@@ -79,6 +79,7 @@ type taskForwarder interface {
 // lineageRecorder is told of a finishing task that this node owns for a remote job, while its spec still exists.
 type lineageRecorder interface {
 	taskFinished(t *task)
+	taskRepeated(run *task)
 }
 
 // onSubmit accepts a task. If the spec cannot be run, the task's results resolve to an error. Only a protocol violation closes the session.

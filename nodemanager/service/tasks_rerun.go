@@ -47,6 +47,9 @@ func (ts *taskTable) newReconstruction(t *task) *task {
 	t.tmpl.job.charge(len(run.raw))
 	t.tmpl.job.count(t, 1)
 	ts.templates.retain(t.tmpl)
+	if t.tmpl.job.lineage.records.Len() > 0 {
+		ts.lineageRecords.taskRepeated(run)
+	}
 	for i, r := range run.refs {
 		ts.dir.Retain(r)
 		if i < int(run.Args) && ts.dir.Wait(r, run) {

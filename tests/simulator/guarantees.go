@@ -267,6 +267,10 @@ func (h *history) reasonToDie(x *work) string {
 	case creator.isLost() && slices.ContainsFunc(x.args, func(arg *work) bool { return arg.op.Stored }) &&
 		slices.ContainsFunc(h.hosts(x), (*node).isLost) && x.liveIncarnation() == nil:
 		return "the actor's large argument is lost with its creator and its host"
+	case creator.isLost() && !x.op.Detached && x.liveIncarnation() == nil && slices.ContainsFunc(h.hosts(x), (*node).isLost) && h.isHeldOnlyByOtherJobs(x):
+		return "no holder can restart the actor, because none has its job"
+	case len(x.runs) == 0 && x.op.GetIfExists && slices.ContainsFunc(h.named(x.op.Name), func(other *work) bool { return h.cutOff(creator, other.owner()) }):
+		return "get-if-exists cannot reach the actor that has the name"
 	case len(x.runs) == 0 && x.op.Name != "" && h.disturbed(creator, x.at, h.clock.Now()):
 		return "there is no majority"
 	case x.op.Name != "" && len(x.runs) == 0 && !x.op.GetIfExists && len(h.named(x.op.Name)) > 1:
@@ -280,6 +284,13 @@ func (h *history) reasonToDie(x *work) string {
 		}
 	}
 	return ""
+}
+
+// isHeldOnlyByOtherJobs reports whether no live node that has had an actor's handle has run a process of the actor's job.
+func (h *history) isHeldOnlyByOtherJobs(x *work) bool {
+	return !slices.ContainsFunc(h.processes, func(p *process) bool {
+		return !p.node.isDown() && x.kept[p.node] != 0 && slices.ContainsFunc(p.runs, func(r *run) bool { return r.job == x.job })
+	})
 }
 
 // reasonToFailCall returns why a call may fail. Only the caller's node and the actor's hosts count.

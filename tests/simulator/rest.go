@@ -56,10 +56,13 @@ func (w *world) hangs(fail failure) {
 	}
 }
 
-// awaitsUnreachableBundle reports whether a task of a placement group may be waiting for a live node that its owner cannot reach. The task then
+// awaitsUnreachableBundle reports whether work of a placement group may be waiting for a live node that its owner cannot reach. The work then
 // waits with a warning, as it does for missing resources.
 func (h *history) awaitsUnreachableBundle(x *work) bool {
-	return x != nil && x.op.Kind == scenario.Task && x.group != nil && len(x.runs) == 0 && slices.ContainsFunc(h.nodes, func(n *node) bool {
+	if x != nil && x.op.Kind == scenario.Call {
+		x = x.actor
+	}
+	return x != nil && x.group != nil && len(x.runs) == 0 && slices.ContainsFunc(h.nodes, func(n *node) bool {
 		return !n.isDown() && slices.ContainsFunc(h.partitions, func(p *partition) bool { return p.separates(x.owner(), n) && p.until > h.clock.Now() })
 	})
 }
