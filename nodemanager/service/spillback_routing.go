@@ -62,12 +62,12 @@ func (sb *spillback) connectTargets(t *template) {
 			continue
 		}
 		sb.peers.backOff(j, node) // prevents a second attempt while this one is in progress
-		began := sb.loop.now()
+		began, inGroup := sb.loop.now(), t.group != nil
 		sb.loop.goBackground(func() {
 			ctx, cancel := context.WithTimeout(sb.ctx, dialTimeout)
 			defer cancel()
 			record, err := sb.peers.liveNode(ctx, node)
-			if record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING {
+			if record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING && !inGroup { // See outwaitsDrain.
 				err = &noNodeError{node: node, drained: true}
 			} else if err == nil {
 				_, err = sb.peers.linkTo(ctx, j, node)
