@@ -240,6 +240,11 @@ func (h *history) deaths(x *work) int {
 		later := x.received[slices.Index(x.received, p)+1:]
 		return p.end == crashed && p.node.isLost() && !slices.ContainsFunc(later, func(q *process) bool { return q.node == p.node })
 	})
+	if owner, last := x.owner(), len(x.received)-1; x.op.Detached && last >= 0 && x.received[last].node != owner {
+		if died := x.received[last].node.declaredDead; died != 0 && died < owner.declaredDead { // The owner may have restarted the actor.
+			deaths++
+		}
+	}
 	return deaths + count(h.hops(x), func(hop hop) bool {
 		started := slices.ContainsFunc(x.received, func(p *process) bool { return p.node == hop.to })
 		return hop.to.isLost() && !started || x.op.Retries == 0 && hop.link.broken && !h.hadStarted(x, hop.link.closed)

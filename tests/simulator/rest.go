@@ -62,7 +62,7 @@ func (h *history) awaitsUnreachableBundle(x *work) bool {
 	if x != nil && x.op.Kind == scenario.Call {
 		x = x.actor
 	}
-	return x != nil && x.group != nil && len(x.runs) == 0 && slices.ContainsFunc(h.nodes, func(n *node) bool {
+	return x != nil && x.group != nil && (len(x.runs) == 0 || x.op.Kind == scenario.Task) && slices.ContainsFunc(h.nodes, func(n *node) bool {
 		return !n.isDown() && slices.ContainsFunc(h.partitions, func(p *partition) bool { return p.separates(x.owner(), n) && p.until > h.clock.Now() })
 	})
 }
