@@ -31,6 +31,7 @@ type actorHandover struct {
 	peers    *peerLinks
 	settler  *deathSettler
 	orphans  *orphanage
+	records  *lineageRecords
 }
 
 // isRecorded reports whether the control plane gets a record of an actor.
@@ -144,6 +145,9 @@ func (ah *actorHandover) own(a *actor, died bool) {
 			ah.stop(a)
 		case code == mobulav1.ResultCode_RESULT_CODE_OK, code == mobulav1.ResultCode_RESULT_CODE_NOT_FOUND:
 			a.creation.moveTo(ah.loop.internalSession(a.job))
+			if a.handle.Live() { // The records of this node's values may name the previous owner.
+				ah.records.write(a.handle)
+			}
 			if died && !l.draining && !a.detached() {
 				ah.orphans.add([]*task{a.creation}, nil)
 			}

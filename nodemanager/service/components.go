@@ -468,6 +468,7 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		peers:    n.peers,
 		settler:  n.settler,
 		orphans:  n.orphans,
+		records:  n.lineageRecords,
 	}
 	n.ownerTransfers = &ownerTransfers{
 		shared:         n.shared,
