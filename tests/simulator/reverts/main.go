@@ -46,8 +46,8 @@ var reverts = []revert{
 	},
 }
 
-// The seeds run in batches, until one of them fails.
-const batchSeeds, seedsMax = 250, 10_000
+// The seeds run in batches, until one of them fails. The scripted scenarios take longer than the first batches, so they run after those.
+const batchSeeds, seedsMax, batchesBeforeScripts = 250, 10_000, 4
 
 var violation = regexp.MustCompile(`invariant [1-9]\d*: [^:\n]*`)
 
@@ -89,10 +89,11 @@ func (r revert) try(ctx context.Context, overlay string, build []string) (found 
 	if out, err := exec.CommandContext(ctx, build[0], arguments...).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build: %w\n%s", err, out)
 	}
-	runs := [][]string{{"-test.failfast", "-test.skip", "^TestSeeds$|Replay"}}
+	var runs [][]string
 	for seed := 1; seed < seedsMax; seed += batchSeeds {
 		runs = append(runs, []string{"-test.run", "^TestSeeds$", "-reports", "0", "-seed", strconv.Itoa(seed), "-seeds", strconv.Itoa(batchSeeds)})
 	}
+	runs = slices.Insert(runs, batchesBeforeScripts, []string{"-test.failfast", "-test.skip", "^TestSeeds$|Replay"})
 	for _, flags := range runs {
 		cmd := exec.CommandContext(ctx, simulator, flags...)
 		cmd.Dir = "tests/simulator"
