@@ -13,7 +13,8 @@ import pytest
 ROOT = Path(__file__).resolve().parents[4]
 
 # A name is safe as a part of a path or a file name, and before the URL of a direct reference.
-_NAME = r"""mobula(?:[-_]\w+)*+(?:\[[\w, ]+\])?+(?![\w/*:-]|\.\w| @ )"""
+# It uses atomic groups, because possessive quantifiers on groups match wrongly before Python 3.11.5.
+_NAME = r"""mobula(?>(?:[-_]\w+)*)(?>(?:\[[\w, ]+\])?)(?![\w/*:-]|\.\w| @ )"""
 _INSTALLER = r"\b(?:pip[3x]?|uv(?: tool)?|poetry|conda|npm|pnpm|yarn|bun) (?:install|download|add|i)"
 _RUNNER = r"\b(?:npx|uvx|bunx|pipx run|npm exec|pnpm dlx|yarn dlx)"
 _ADVICE = re.compile(
