@@ -6,7 +6,6 @@ import contextlib
 import glob
 import os
 import posixpath
-import shutil
 import tempfile
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -168,7 +167,10 @@ class Store:
 
         def attempt() -> None:
             with source() as content, self.filesystem.open_output_stream(path, compression=None, metadata=metadata) as stream:
-                shutil.copyfileobj(content, stream, _CHUNK_BYTES)
+                unread = _copy(content, stream)
+            if unread is not None:  # Arrow cannot abort an upload, so closing the stream has stored a part of the content.
+                self.delete_file(path)
+                raise unread
 
         self.retry(attempt, path)
 
@@ -303,3 +305,15 @@ class _ResumingReader:
     def close(self) -> None:
         self.closed = True
         self._drop_stream()
+
+
+def _copy(content: Any, stream: NativeFile) -> Exception | None:
+    """Copies a file. Returns the error of a read, and raises the error of a write."""
+    while True:
+        try:
+            chunk = content.read(_CHUNK_BYTES)
+        except Exception as error:  # A file system that is written in Python raises the errors of its own client.
+            return error
+        if not chunk:
+            return None
+        stream.write(chunk)

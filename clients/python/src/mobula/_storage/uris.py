@@ -20,7 +20,9 @@ _OPTIONS = re.compile(r"\?([\w.]+=[^?]*)$")
 _FILE_OPTIONS = re.compile(r"\?(use_mmap(?:=\w*)?)$")
 _STAND_IN = "key"
 # A password may have a slash, as AWS's secret keys do. In an abfs URI, a name without a password is the container.
-_LOGIN = re.compile(r"(?<=://)(?:[^/\s:]*:(?!\d*/)[^\s@]*(?:@[^/\s@]*)*|(?<!abfs://)(?<!abfss://)[^/\s]+)@")
+# Digits before a slash are a port, except after the schemes whose hosts are buckets.
+_NO_PORT = r"(?:(?<=s3://)|(?<=gs://)|(?<=gcs://))[^/\s:]*:|[^/\s:]*:(?!\d*/)"
+_LOGIN = re.compile(rf"(?<=://)(?:(?:{_NO_PORT})[^\s@]*(?:@[^/\s@]*)*|(?<!abfs://)(?<!abfss://)[^/\s]+)@")
 # A key may have a space, so after a space a query is known by its first name.
 _QUERY = re.compile(r"""(://[^\s?"']*\?|://[^\n?"]*\?(?=\w+=))[^\s"']*[^\s"':,.)]""")
 
@@ -59,7 +61,13 @@ class Uri(NamedTuple):
     @property
     def has_settings(self) -> bool:
         """Whether the URI configures its file system with a password or with options."""
-        return bool(self.options) or ":" in self.authority.rpartition("@")[0]
+        return bool(self.options) or ":" in self.authority.rpartition("@")[0] or self.has_slash_in_password
+
+    @property
+    def has_slash_in_password(self) -> bool:
+        """Whether a slash has ended the authority within a password. The name of a bucket has no colon, unless it is an ARN."""
+        is_cut = ":" in self.authority and "@" not in self.authority and "@" in self.key
+        return is_cut and self.scheme in ("gcs", "gs", "s3") and not self.authority.startswith("arn:")
 
     @property
     def path(self) -> str:
@@ -84,6 +92,8 @@ class Resolver:
             if "#" in text:
                 raise ValueError(f"{redact(text)} has a '#', which would end the path: give a file system and the path within it")
             return _from_uri(text, text)
+        if uri.has_slash_in_password:
+            raise ValueError(f"{redact(text)} is not a valid storage URI. In a password, write '/' as %2F")
         root = uri._replace(key="")
         with self._lock:
             if root not in self._known:
@@ -114,6 +124,6 @@ def _from_uri(text: str, given: str) -> tuple[FileSystem, str]:
         filesystem, path = retry(lambda: fs.FileSystem.from_uri(text), redact(given))
     except ValueError as error:
         reason = redact(str(error).replace(text, given))
-        advice = "In a key, write '?' before 'name=' as %3F. In a password, write '/' as %2F"
+        advice = "The options must follow the whole path. In a key, write '?' before 'name=' as %3F. In a password, write '/' as %2F"
         raise ValueError(f"{redact(given)} is not a valid storage URI ({reason}). {advice}") from None
     return filesystem, path

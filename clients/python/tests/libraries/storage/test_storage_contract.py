@@ -269,3 +269,9 @@ def test_a_read_of_2000_listed_objects_starts_within_five_seconds(bucket, layout
         assert requests < 64 and seconds < 5
     bucket.proxy.configure()
     assert rows.count() == 2000
+
+
+@on(quick=("local", "flat"))
+def test_an_empty_object_is_read_as_a_file(bucket):
+    bucket.put("empty", b"")
+    assert [row["bytes"] for row in data.read_binary_files(bucket.path("empty"), filesystem=bucket.given).take_all()] == [b""]

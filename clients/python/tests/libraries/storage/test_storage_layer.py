@@ -17,7 +17,7 @@ from mobula._storage import disk, retries, whole
 from mobula._storage.store import Store
 from mobula._storage.uris import Resolver, Uri, redact
 from mobula.data._io import encoders, parquet
-from mobula.data._io.paths import File
+from mobula.data._io.paths import File, Places, find
 from mobula.data._io.sink import FileSink
 from mobula.data.checkpoint import CheckpointConfig
 
@@ -87,11 +87,50 @@ def test_a_denied_request_says_once_where_credentials_are_needed():
         ("https://ann:p@ss@host/a.zip?sig=x: refused", "https://***@host/a.zip?***: refused"),
         ("git+https://token@host/repo@v1", "git+https://***@host/repo@v1"),
         ("http://host:80/a@b", "http://host:80/a@b"),
+        ("s3://id:/secret@b/a", "s3://***@b/a"),
+        ("s3://id:7/secret@b/a", "s3://***@b/a"),
         ("abfss://box@account.dfs.core.windows.net/a", "abfss://box@account.dfs.core.windows.net/a"),
     ],
 )
 def test_logins_and_queries_are_hidden(text, shown):
     assert redact(text) == shown
+
+
+@pytest.mark.parametrize("password", ["/secret", "7/secret", "secret/a"])
+@pytest.mark.parametrize("filesystem", [None, fs.LocalFileSystem()])
+def test_a_password_with_a_slash_is_refused_and_hidden(password, filesystem):
+    with pytest.raises(ValueError, match="password") as raised:
+        Places(filesystem).resolve(f"s3://id:{password}@b/a")
+    assert "secret" not in str(raised.value)
+
+
+def test_a_write_does_not_miss_a_partition_whose_name_has_an_escape(tmp_path):
+    (tmp_path / "k=New%20York").mkdir()
+    with pytest.raises(ValueError, match="%25"):
+        Places(None).resolve_target(f"file://{tmp_path}/k=New%20York")
+    assert Places(None).resolve_target(f"file://{tmp_path}/k=New%2520York")[1] == f"{tmp_path}/k=New%20York"
+    assert Places(None).resolve_target(f"file://{tmp_path}/my%20data")[1] == f"{tmp_path}/my data"
+
+
+def test_an_upload_whose_source_fails_leaves_no_partial_file(tmp_path):
+    class Failing(io.BytesIO):
+        def read(self, _):
+            if self.tell():
+                raise OSError("the disk has failed")
+            return super().read(3)
+
+    bucket = flat_bucket(tmp_path)
+    with pytest.raises(OSError, match="the disk has failed"):
+        bucket.store.upload(lambda: Failing(b"content"), bucket.path("a"))
+    assert not bucket.keys()
+
+
+def test_an_empty_object_does_not_hide_the_folder_of_its_name(tmp_path):
+    bucket = flat_bucket(tmp_path)
+    for key, content in (("p", b""), ("p/a.csv", b"id"), ("empty", b"")):
+        bucket.put(key, content)
+    found = find([(bucket.store, bucket.path(key)) for key in ("p", "empty")], None, ignore_missing=False)
+    assert [file.path for file in found] == [bucket.path("p/a.csv"), bucket.path("empty")]
 
 
 @pytest.mark.parametrize(

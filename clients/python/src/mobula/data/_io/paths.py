@@ -12,7 +12,7 @@ from urllib.parse import unquote
 
 from mobula._options import ray_keywords, refuse_attributes
 from mobula._program.remote import first_unshared, gateway
-from mobula._storage.retries import TRANSIENT_ERRORS
+from mobula._storage.retries import TRANSIENT_ERRORS, is_transient
 from mobula._storage.store import Store, at_once
 from mobula._storage.uris import Resolver, Uri, redact
 from mobula.data._io import copied
@@ -73,6 +73,26 @@ class Places:
         store = Store(system, self._retried)
         return store, os.path.abspath(os.path.expanduser(text)) if store.is_local else text.rstrip("/")
 
+    def resolve_target(self, path: Path) -> tuple[Store, str]:
+        """Like resolve, for the folder of a write. The names of partitions have escapes, so a URI that repeats such a name would miss its folder."""
+        store, folder = self.resolve(path)
+        if isinstance(path, str) and "%" in path and not self._is_given and not path.startswith("local://"):
+            _, literal = self.resolve(_with_literal_key(path))
+            if literal != folder and store.info(literal).type.name == "Directory":
+                raise ValueError(
+                    f"{redact(path)} means the folder {folder}, but there is a folder {literal}: to write there, replace each '%' by %25"
+                )
+        return store, folder
+
+
+def _with_literal_key(text: str) -> str:
+    """Returns the URI in whose key no percent sign is an escape."""
+    if "://" not in text:
+        return text
+    uri = Uri.parse(text)
+    start, end = len(f"{uri.scheme}://{uri.authority}"), len(text) - len(uri.options)
+    return text[:start] + text[start:end].replace("%", "%25") + text[end:]
+
 
 def files_below(store: Store, folder: str) -> list[File]:
     """Returns all files in a folder and its folders, sorted."""
@@ -96,14 +116,15 @@ def has_extension(path: str, extensions: Sequence[str]) -> bool:
 def find(paths: Sequence[tuple[Store, str]], extensions: Sequence[str] | None, ignore_missing: bool) -> list[File]:
     """Returns the files that are named, match a pattern or lie in a folder. Of the latter only those with the extensions, and no hidden ones."""
     infos = infos_of(paths)
-    folders = [place for place, info in zip(paths, infos, strict=True) if info.type.name == "Directory"]
-    listings = iter(at_once(lambda place: files_below(*place), folders))
+    folders = [(store, path, info.is_file) for (store, path), info in zip(paths, infos, strict=True) if _may_be_folder(store, info)]
+    listings = iter(at_once(lambda folder: _files_if_folder(*folder), folders))
     files = []
     for (store, path), info in zip(paths, infos, strict=True):
-        if info.is_file:
+        below = next(listings) if _may_be_folder(store, info) else []
+        if info.is_file and not below:
             files.append(File(store, path, info.size))
-        elif info.type.name == "Directory":
-            visible = [file for file in next(listings) if not any(map(_is_hidden, file.path[len(path) :].split("/")))]
+        elif info.is_file or info.type.name == "Directory":
+            visible = [file for file in below if not any(map(_is_hidden, file.path[len(path) :].split("/")))]
             files += [file for file in visible if extensions is None or has_extension(file.path, extensions)]
         elif store.is_local and (matches := sorted(filter(os.path.exists, glob.glob(path, recursive=True)))):
             files += {file.path: file for file in find([(store, os.path.abspath(match)) for match in matches], extensions, ignore_missing)}.values()
@@ -111,6 +132,20 @@ def find(paths: Sequence[tuple[Store, str]], extensions: Sequence[str] | None, i
             where = f" on this machine. {_SHARE}" if store.is_local and gateway() else ""
             raise FileNotFoundError(f"there is no file or folder {path}{where}")
     return files
+
+
+def _may_be_folder(store: Store, info: FileInfo) -> bool:
+    """Some tools mark a folder of a bucket with an empty object of the same name."""
+    return bool(info.type.name == "Directory" or (info.is_file and info.size == 0 and not store.is_local))
+
+
+def _files_if_folder(store: Store, path: str, is_file: bool) -> list[File]:
+    try:
+        return [file for file in files_below(store, path) if file.path != path]
+    except OSError as error:  # A storage that has real folders refuses to list a file.
+        if not is_file or is_transient(error, store.retried):
+            raise
+        return []
 
 
 def check_shared(files: Sequence[File]) -> None:

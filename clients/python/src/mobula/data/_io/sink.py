@@ -138,7 +138,7 @@ class FileSink(Datasink[list[str]]):
         schema: pa.Schema | None = None,
         decoder: Decoder | None = None,
     ) -> None:
-        self._store, self._folder = Places(options.get("filesystem")).resolve(path)
+        self._store, self._folder = Places(options.get("filesystem")).resolve_target(path)
         self._encoder, self._decoder, self._partition_by, self._schema = encoder, decoder, partition_by, schema
         self._mode, self._create = SaveMode(options.get("mode", "append")), options.get("try_create_dir", True)
         if self._mode in (SaveMode.CREATE, SaveMode.UPSERT):
