@@ -56,6 +56,8 @@ def test_import_does_little_work() -> None:
     """Counts modules and calls, which unlike times do not depend on the machine's load."""
     program = """
 import sys
+if sys.version_info >= (3, 14):  # Python itself loads this module for every NamedTuple.
+    import annotationlib
 before, calls = len(sys.modules), []
 sys.setprofile(lambda frame, event, _: event in ("call", "c_call") and calls.append(None))
 import mobula

@@ -25,7 +25,7 @@ import psutil
 _SRC = str(Path(__file__).resolve().parents[2] / "src")
 SECONDS = 100.0
 """Nothing takes so long."""
-_ESCAPES = re.compile(r"\x1b\[[0-9;?]*[a-zA-Z]|\x1b[=>]")
+_ESCAPES = re.compile(r"\x1b\[[0-9;?]*[a-zA-Z@]|\x1b[=>]")
 
 
 class Place:

@@ -84,6 +84,10 @@ class Types:
         except TypeError:  # not to be hashed
             pass
         origin, args = typing.get_origin(hint), typing.get_args(hint)
+        if type(origin).__name__ == "TypeAliasType":  # a generic alias, as NDArray is in newer versions of NumPy
+            given, value = dict(zip(origin.__type_params__, args, strict=False)), origin.__value__
+            free = tuple(given.get(parameter, Any) for parameter in getattr(value, "__parameters__", ()))
+            return self.convert(value[free] if free else given.get(value, value), name)
         if origin is typing.Annotated or origin in (typing.Required, typing.NotRequired):
             return self.convert(args[0], name)
         if origin in (*_LISTS, *_MAPS, tuple) and not hasattr(hint, "__args__"):  # as typing.List
