@@ -75,9 +75,9 @@ func (p *remoteCapacity) occupy(own, holds bool) {
 	}
 }
 
-// outwaitsDrain reports whether a draining peer gets tasks after all. The tasks of a placement group can run only in their bundle, which moves
+// sendsDespiteDrain reports whether a draining peer gets tasks after all. The tasks of a placement group can run only in their bundle, which moves
 // when the peer has left, and the drain may be waiting for those tasks. So they are sent if the peer has stayed for a while without any of them.
-func (p *remoteCapacity) outwaitsDrain(l *link, t *template, now int64) bool {
+func (p *remoteCapacity) sendsDespiteDrain(l *link, t *template, now int64) bool {
 	if t.group == nil || t.kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION || len(t.routing.targets) != 1 || p.taken > 0 || l.IsAboutToLeave() {
 		p.idleSince = 0
 		return false
@@ -100,7 +100,7 @@ func (sb *spillback) capacityAt(l *link, t *template) int {
 		sb.templateNumber(l, t)
 	}
 	switch free := int(p.total) - int(p.taken); {
-	case p.declined || l.draining && !p.outwaitsDrain(l, t, sb.loop.now()):
+	case p.declined || l.draining && !p.sendsDespiteDrain(l, t, sb.loop.now()):
 		return 0
 	case free > 0:
 		return free

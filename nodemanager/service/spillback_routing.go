@@ -67,7 +67,7 @@ func (sb *spillback) connectTargets(t *template) {
 			ctx, cancel := context.WithTimeout(sb.ctx, dialTimeout)
 			defer cancel()
 			record, err := sb.peers.liveNode(ctx, node)
-			if record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING && !inGroup { // See outwaitsDrain.
+			if record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING && !inGroup { // See sendsDespiteDrain.
 				err = &noNodeError{node: node, drained: true}
 			} else if err == nil {
 				_, err = sb.peers.linkTo(ctx, j, node)
