@@ -49,7 +49,7 @@ func TestTheManualAndThePythonClientKnowEveryKind(t *testing.T) {
 		}
 		return string(text)
 	}
-	page, python := read("docs/concepts/accelerators.md"), read("clients/python/src/mobula/_program/context.py")
+	page, python := read("docs/reference/accelerators.md"), read("clients/python/src/mobula/_program/context.py")
 	for _, k := range kinds {
 		if row := "`" + k.Resource + "` | `" + k.Variable + "` | `" + k.NoSet + "`"; !strings.Contains(page, row) {
 			t.Errorf("the manual lacks %s", row)

@@ -206,14 +206,18 @@ func TestFirstProgramIsTheHelloExample(t *testing.T) {
 }
 
 // link matches what a document links to.
-var link = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+var link = regexp.MustCompile(`\]\(([^),\s]+)(?: "[^"]*")?\)`)
 
 // javaScript matches a block of JavaScript or TypeScript, in which a method with a computed name looks like a link.
 var javaScript = regexp.MustCompile("(?s)\n```[jt]s\n.*?\n```")
 
 func TestLinksBetweenDocumentsLeadSomewhere(t *testing.T) {
 	t.Parallel()
-	for _, path := range documents(t) {
+	changes, err := fs.Glob(os.DirFS(root), "changelog/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range slices.Concat(documents(t), changes, []string{"CHANGELOG.md"}) {
 		text := javaScript.ReplaceAllString(read(t, path), "")
 		for _, l := range link.FindAllStringSubmatch(text, -1) {
 			target, anchor, _ := strings.Cut(l[1], "#")
@@ -229,6 +233,18 @@ func TestLinksBetweenDocumentsLeadSomewhere(t *testing.T) {
 			} else if anchor != "" && !slices.Contains(anchors(read(t, file)), anchor) {
 				t.Errorf("%s links to %s, and %s has no such heading", path, l[1], file)
 			}
+		}
+	}
+}
+
+func TestTheIndexLinksToEveryPageForUsers(t *testing.T) {
+	t.Parallel()
+	index := read(t, "docs/README.md")
+	for _, path := range documents(t) {
+		page, inManual := strings.CutPrefix(path, "docs/")
+		folder, _, _ := strings.Cut(page, "/")
+		if inManual && !slices.Contains([]string{"README.md", "adr", "internals"}, folder) && !strings.Contains(index, "]("+page+")") {
+			t.Errorf("docs/README.md does not link to %s", page)
 		}
 	}
 }

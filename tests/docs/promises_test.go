@@ -49,7 +49,7 @@ func testNames(t *testing.T) map[string]bool {
 }
 
 // linkText matches a link, and captures its text.
-var linkText = regexp.MustCompile(`\[([^\[\]]*)\]\([^)\s]+\)`)
+var linkText = regexp.MustCompile(`\[([^\[\]]*)\]\([^)\s]+(?: "[^"]*")?\)`)
 
 func TestEveryPromiseIsOnItsPageAndHasItsTests(t *testing.T) {
 	t.Parallel()

@@ -2,6 +2,7 @@
 
 The pages are written to be read in the repository, so their links are paths in the repository. These hooks add the pages that are stored
 outside docs/, translate each link for the site, complete the navigation, and generate the command reference from ``--help``.
+TypeDoc then adds the TypeScript API reference to the finished site.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parents[2]
 COMMANDS_MARK = "<!-- commands -->"
+TYPEDOC_MARK = "<!-- typedoc -->"
 
 log = logging.getLogger("mkdocs.hooks")  # A warning here fails a strict build.
 
@@ -77,6 +79,7 @@ def on_config(config: MkDocsConfig) -> None:
 
 
 def on_files(files: Files, config: MkDocsConfig) -> None:
+    files.src_uris["README.md"].dest_uri = "contents.html"  # The repository's own README is the home page.
     for source, page in config.extra["outside_pages"].items():
         files.append(File.generated(config, page, abs_src_path=str(ROOT / source)))
     entries = list(walk(config.nav))
@@ -92,7 +95,13 @@ def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Fil
     links.page = page.file.src_uri
     if COMMANDS_MARK in markdown:
         return markdown.replace(COMMANDS_MARK, "\n".join(help_sections([])))
-    return markdown
+    return markdown.replace(TYPEDOC_MARK, '<a class="md-button" href="typescript-api/index.html">Open the reference</a>')
+
+
+def on_post_build(config: MkDocsConfig) -> None:
+    tools = ROOT / "tools" / "docs"
+    output = Path(config.site_dir, "reference", "typescript-api")
+    subprocess.run([tools / "node_modules" / ".bin" / "typedoc", "--out", output], cwd=tools, check=True, timeout=600)
 
 
 def walk(nav: list[Any]) -> Iterator[tuple[str, Any]]:

@@ -108,6 +108,7 @@ plugins:
 nav:
   - Get started:
       - Overview: index.md
+      - Contents: README.md
       - start/install.md
       - start/install-release.md
       - start/macos.md
@@ -116,6 +117,8 @@ nav:
       - start/switch.md
       - start/first-cluster.md
       - start/serve-a-model.md
+      - performance.md
+      - troubleshooting.md
   - Concepts:
       - concepts/tasks-actors-objects.md
       - concepts/scheduling.md
@@ -138,8 +141,6 @@ nav:
           - python/typing.md
           - python/testing.md
           - python/interactive.md
-          - python/containers.md
-          - python/tracing.md
       - Go:
           - go/README.md
           - go/codegen.md
@@ -152,8 +153,7 @@ nav:
           - typescript/nextjs.md
       - Calls between languages:
           - concepts/languages.md
-          - go/typed-calls.md
-          - python/go.md
+          - concepts/calls-between-languages.md
   - Clusters:
       - clusters/operations.md
       - clusters/network.md
@@ -166,7 +166,6 @@ nav:
       - clusters/sharing.md
       - clusters/remote-drivers.md
       - clusters/services.md
-      - clusters/redeploying.md
       - clusters/inspecting.md
       - clusters/debugging.md
       - clusters/dashboard.md
@@ -174,6 +173,7 @@ nav:
   - Deploy:
       - Overview: deploy/index.md
       - deploy/machines.md
+      - deploy/containers.md
       - deploy/helm.md
       - KubeRay: deploy/kuberay.md
       - deploy/slurm.md
@@ -192,8 +192,12 @@ nav:
   - Reference:
       - reference/python.md
       - reference/python-libraries.md
+      - reference/typescript.md
       - Python errors: python/errors.md
       - reference/limits.md
+      - reference/placement-groups.md
+      - reference/actor-lifetimes.md
+      - reference/accelerators.md
       - reference/environment.md
       - reference/cli.md
       - reference/commands.md
@@ -238,9 +242,6 @@ nav:
           - internals/scaling.md
       - changelog.md
       - upgrading.md
-      - reference/changes-0.2.0.md
-      - reference/changes-0.1.0.md
-      - reference/changes-0.0.2.md
   - Internals:
       - ARCHITECTURE.md
       - internals/node-manager.md
@@ -255,7 +256,6 @@ nav:
           - internals/protocol/remote-drivers.md
       - internals/values.md
       - internals/values-types.md
-      - internals/scenarios.md
       - internals/simulator.md
       - Design decisions: []
       - contributing.md

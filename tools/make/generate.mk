@@ -22,11 +22,13 @@ dashboard: $(WEB)/node_modules/.built ## Build the dashboard's pages into servic
 	@echo "==> vite build"
 	@$(NODE_OFFLINE) npm --prefix $(WEB) run --silent build
 
+TYPEDOC := $(addsuffix /node_modules/.built,tools/docs clients/typescript)
+
 .PHONY: docs
-docs: build .venv/built .venv-docs/dependencies ## Build the manual as a site in .site. A broken link fails the build.
+docs: build .venv/built .venv-docs/dependencies $(TYPEDOC) ## Build the manual as a site in .site. A broken link fails the build.
 	@echo "==> mkdocs build"
 	@.venv-docs/bin/mkdocs build --strict --config-file tools/docs/mkdocs.yml
 
 .PHONY: docs-serve
-docs-serve: build .venv/built .venv-docs/dependencies ## Serve the manual on this machine, and build it again when a page in docs/ changes.
+docs-serve: build .venv/built .venv-docs/dependencies $(TYPEDOC) ## Serve the manual on this machine, and build it again when a page in docs/ changes.
 	@.venv-docs/bin/mkdocs serve --config-file tools/docs/mkdocs.yml

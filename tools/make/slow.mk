@@ -45,7 +45,7 @@ fuzz-%: ## Run a third of the fuzz targets for FUZZ_TIME each. % is 1, 2 or 3.
 	@$(ALONE) $(FAST_LINK) tools/fuzz.sh $(FUZZ_TIME) $* 3
 
 .PHONY: scenarios
-scenarios: python typescript ## Run the failure scenarios, and write docs/internals/scenarios.md.
+scenarios: python typescript ## Run the failure scenarios, and write clients/python/tests/scenarios/README.md.
 	@cd clients/python && $(ALONE) $(WITH_BINARY) ../../.venv/bin/python -m tests.scenarios.report
 
 .PHONY: random-programs

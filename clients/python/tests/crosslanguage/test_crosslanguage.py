@@ -339,7 +339,8 @@ def test_a_relative_path_is_that_of_the_caller(go: Any, program: str, monkeypatc
 @pytest.mark.check
 def test_the_snippets_of_the_page_work(binary: str, program: str, tmp_path: Path, example: str, output: str) -> None:
     subprocess.run(["go", "build", "-o", str(tmp_path / example), f"./examples/{example}"], cwd=ROOT, check=True)
-    blocks = re.findall(r"^```python notest\n(.*?)^```$", (ROOT / "docs" / "python" / "go.md").read_text(), re.MULTILINE | re.DOTALL)
+    page = (ROOT / "docs" / "concepts" / "calls-between-languages.md").read_text()
+    blocks = re.findall(r"^```python notest\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
     (code,) = [b for b in blocks if f'"./{example}"' in b]
     done = subprocess.run([sys.executable, "-c", code], cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
     assert (done.returncode, done.stdout.strip()) == (0, output), done.stderr

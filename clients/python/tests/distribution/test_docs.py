@@ -21,7 +21,8 @@ pytestmark = pytest.mark.check
 def snippets() -> list[tuple[str, str]]:
     """Returns the Python snippets of the pages, each with the place where it begins."""
     found = []
-    for page in [ROOT / "README.md", ROOT / "clients" / "python" / "README.md", *sorted((ROOT / "docs" / "python").glob("*.md"))]:
+    others = ("README.md", "clients/python/README.md", "docs/performance.md", "docs/clusters/tracing.md")
+    for page in [*(ROOT / name for name in others), *sorted((ROOT / "docs" / "python").glob("*.md"))]:
         text = page.read_text()
         for match in re.finditer(r"^```python\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
             if text.endswith("<!-- file: area.py -->\n", 0, match.start()):

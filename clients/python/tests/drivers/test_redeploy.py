@@ -1,4 +1,4 @@
-"""What docs/clusters/redeploying.md says, with services in each language that are installed in a new folder for each release."""
+"""What docs/clusters/services.md says, with services in each language that are installed in a new folder for each release."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from mobula.util import state
 
 ROOT = Path(__file__).resolve().parents[4]
 WARNING = "its code differs"
-PYTHON = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "clusters" / "redeploying.md").read_text(), re.DOTALL)[0]
+PYTHON = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "clusters" / "services.md").read_text(), re.DOTALL)[0]
 TYPESCRIPT = """
 import { createInterface } from "node:readline";
 import * as mobula from "mobula";

@@ -1,4 +1,4 @@
-"""Runs all scenarios, and writes docs/internals/scenarios.md: ``python -m tests.scenarios.report``.
+"""Runs all scenarios, and writes README.md: ``python -m tests.scenarios.report``.
 
 With ids or their beginnings, such as ``G N08``, it runs only those, and keeps what the page says of the others.
 """
@@ -20,7 +20,7 @@ from xml.etree import ElementTree
 from .elsewhere import ELSEWHERE
 
 ROOT = Path(__file__).resolve().parents[4]
-PAGE = ROOT / "docs" / "internals" / "scenarios.md"
+PAGE = Path(__file__).with_name("README.md")
 GROUPS = {
     "T": ("Tasks", 17),
     "A": ("Actors", 20),
@@ -46,14 +46,14 @@ writes the page.
 **Differs** means that the test passes, but the outcome is not the same as in Ray. The row says how it differs.
 **Missing** means that Mobula lacks the behaviour, and the test is expected to fail.
 
-Further tests check the rules of [What survives a failure](../clusters/failures.md):
+Further tests check the rules of [What survives a failure](../../../../docs/clusters/failures.md):
 
-* [killed, paused and unreachable members](../../tests/integration/cluster_loss_test.go), also
-  [under load](../../tests/integration/cluster_storm_test.go), and [suspended machines](../../agent/heartbeat/heartbeat_test.go)
-* [the failover of servers](../../tests/servers/failover_test.go), [damaged logs](../../tests/servers/membership_test.go) and
-  [the loss of the only server](../../cmd/mobula/cluster_test.go)
-* [ownership transfer](../../clients/python/tests/cluster/test_cluster_ownership_transfer.py)
-* detached actors in [Python](../../clients/python/tests/cluster/test_cluster_detached.py) and [Go](../../tests/integration/detached_test.go)
+* [killed, paused and unreachable members](../../../../tests/integration/cluster_loss_test.go), also
+  [under load](../../../../tests/integration/cluster_storm_test.go), and [suspended machines](../../../../agent/heartbeat/heartbeat_test.go)
+* [the failover of servers](../../../../tests/servers/failover_test.go), [damaged logs](../../../../tests/servers/membership_test.go) and
+  [the loss of the only server](../../../../cmd/mobula/cluster_test.go)
+* [ownership transfer](../cluster/test_cluster_ownership_transfer.py)
+* detached actors in [Python](../cluster/test_cluster_detached.py) and [Go](../../../../tests/integration/detached_test.go)
 """
 
 
@@ -119,7 +119,7 @@ def page(rows: list[Scenario], outcomes: dict[str, str]) -> str:
         for row in (row for row in rows if row.id[0] == letter):
             outcome = f"differs: {row.difference}" if row.difference and outcomes[row.name] == "passes" else outcomes[row.name]
             counts[outcome.partition(":")[0]] += 1
-            tables += f"| {row.id} | {row.promise} | {outcome} | [`{row.name}`](../../{row.place}) |\n"
+            tables += f"| {row.id} | {row.promise} | {outcome} | [`{row.name}`](../../../../{row.place}) |\n"
     summary = f"Of {len(rows)}, {counts['passes']} pass, {counts['differs']} differ, {counts['missing']} are missing and {counts['fails']} fail."
     if counts["not run"]:
         summary += f" {counts['not run']} were not run."
