@@ -10,13 +10,15 @@ import (
 type comparison struct {
 	out  []string
 	seen map[[2]*Type]bool
-	// lost is true within arguments, where a field that the reader does not have is lost. In a result it was only added.
+	// lost is true while arguments are compared. There, a field that the reader lacks is lost. In a result, such a field
+	// is a compatible addition.
 	lost bool
-	// noZeros is true if the function fails for what is missing in an argument.
+	// noZeros is true if the function fails when an argument lacks a field.
 	noZeros bool
 }
 
-// Differences lists why calls by what caller believes no longer work, in words that name the place; none if they do.
+// Differences lists the incompatibilities between the caller's signature and the function's. Each entry names the
+// parameter or the result. The list is empty if calls still work.
 func Differences(caller, function *Func) []string {
 	c := comparison{seen: map[[2]*Type]bool{}, lost: true, noZeros: function.noZeros}
 	given := make([]bool, len(function.Params))
@@ -52,7 +54,7 @@ func Differences(caller, function *Func) []string {
 	return c.out
 }
 
-// taker returns which parameter gets what callers pass as their i-th; -1 if none does.
+// taker returns the index of the parameter that receives the caller's argument i, or -1 if there is none.
 func (f *Func) taker(p Field, i int) int {
 	if name, ok := strings.CutSuffix(p.Name, byName); ok {
 		return slices.IndexFunc(f.Params, func(q Field) bool { return strings.TrimSuffix(q.Name, byName) == name })
@@ -73,7 +75,8 @@ func (c *comparison) add(text string) {
 	}
 }
 
-// fits checks that what is sent as one type can be read as another. With swapped the sender is the function.
+// fits checks that a value of the sender's type can be read as the reader's type. If swapped is true, the sender is the
+// function.
 func (c *comparison) fits(from, to *Type, at string, swapped bool) {
 	from, mayBeNil := from.bare()
 	to, takesNil := to.bare()
@@ -124,7 +127,7 @@ func (c *comparison) fits(from, to *Type, at string, swapped bool) {
 	}
 }
 
-// differs notes that two types have nothing in common.
+// differs records that two types are incompatible.
 func (c *comparison) differs(from, to *Type, at string, swapped bool) {
 	caller, function := from, to
 	if swapped {
@@ -133,7 +136,7 @@ func (c *comparison) differs(from, to *Type, at string, swapped bool) {
 	c.add(at + " is " + function.String() + ", and its callers have " + caller.String())
 }
 
-// union checks alternatives: each of the sender's has to fit one of the reader's.
+// union checks that each of the sender's alternatives fits one of the reader's.
 func (c *comparison) union(from, to *Type, at string, swapped bool) {
 	alternatives := func(t *Type) []*Type {
 		if t.Kind == Union {

@@ -1,4 +1,4 @@
-// Package contract compares what callers of a function believe of it with what the function is. Both sides may have changed since they were generated or built. It
+// Package contract compares the signature that callers expect with the function's signature. Both sides may have changed since they were generated or built. It
 // says whether calls still work, and what differs: a new function breaks nobody, nor does a new field or parameter that may be left out.
 //
 // A contract is text, a line for each function and each declared type:
@@ -48,16 +48,16 @@ const (
 	Structure      // Fields
 )
 
-// words are the texts of the kinds that have nothing inside.
+// words are the names of the kinds that contain no other type.
 var words = [...]string{
 	Any: "any", Nil: "nil", Bool: "bool", Int: "int", Float: "float", Complex: "complex", Text: "text", Bytes: "bytes", Time: "time", Duration: "duration",
 	Error: "error", Message: "message", Actor: "@",
 }
 
-// Type is a type, as far as it decides what crosses.
+// Type describes the properties of a type that affect calls between programs.
 type Type struct {
 	Kind Kind
-	// Name is that of a declared type; empty for others.
+	// Name is the name of a declared type. It is empty for other types.
 	Name   string
 	Elems  []*Type
 	Fields []Field
@@ -84,7 +84,8 @@ type Func struct {
 	keywords bool // arguments that may be left out come by their names
 }
 
-// String returns the parameters and results as contracts write them behind a name, then a line for each declared type that they mention.
+// String returns the parameters and results in the syntax of a contract, followed by a line for each declared type that
+// they mention.
 func (f *Func) String() string {
 	var b strings.Builder
 	writeFields(&b, "(", f.Params, ")", nil)
@@ -124,7 +125,7 @@ func OrNil(t *Type) *Type {
 	return &Type{Kind: Union, Elems: []*Type{t}, Optional: true} // the type itself may not be whole yet
 }
 
-// bare returns a type without what says that it may be nil, and whether something does.
+// bare returns the non-optional form of a type, and reports whether the type was optional.
 func (t *Type) bare() (*Type, bool) {
 	optional := t.Optional
 	for depth := 0; t.Kind == Union && len(t.Elems) == 1 && depth < depthMax; depth++ { // a pointer may point to its own type
@@ -141,7 +142,7 @@ func (t *Type) String() string {
 	return b.String()
 }
 
-// write writes a type that lies within others. Where one without a name lies in itself, as a list of such lists does, it is any there.
+// write writes a nested type. If an unnamed type contains itself, the inner occurrence is written as any.
 func (t *Type) write(b *strings.Builder, around []*Type) {
 	if slices.Contains(around, t) {
 		b.WriteString(words[Any])

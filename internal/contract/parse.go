@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// Set is a contract that was read.
+// Set is a parsed contract.
 type Set struct {
 	// Funcs are the functions, by name.
 	Funcs map[string]*Func
 	types map[string]*Type
 }
 
-// depthMax is how deep types nest.
+// depthMax limits the nesting of types.
 const depthMax = 100
 
 // Parse reads a contract.
@@ -47,7 +47,7 @@ type parser struct {
 	depth int
 }
 
-// take takes a text from the front, if it is there.
+// take consumes a prefix if the input begins with it.
 func (p *parser) take(text string) bool {
 	rest, ok := strings.CutPrefix(p.text, text)
 	if ok {
@@ -56,7 +56,7 @@ func (p *parser) take(text string) bool {
 	return ok
 }
 
-// name takes a name: everything up to a character that means something.
+// name consumes a name, which ends at the next delimiter.
 func (p *parser) name(stop string) string {
 	end := strings.IndexAny(p.text, stop)
 	if end < 0 {
@@ -97,7 +97,7 @@ func (p *parser) line() error {
 	return err
 }
 
-// declared returns the declared type of a name, which may be read later.
+// declared returns the declared type with a name. Its definition may be on a later line.
 func (p *parser) declared(name string) *Type {
 	t := p.set.types[name]
 	if t == nil {

@@ -30,7 +30,7 @@ func Of(s *schemav1.Schema) string {
 // Local returns an identity without the module before it, as the source has it: "Square", "Account.Deposit", "Scale[float64]".
 func Local(s *schemav1.Schema, id string) string { return strings.TrimPrefix(id, s.GetModule()+".") }
 
-// Served returns the functions of a schema, each with how its language takes arguments.
+// Served returns the functions of a schema, with the calling conventions of their language.
 func Served(s *schemav1.Schema) (*Set, error) {
 	set, err := Parse(Of(s))
 	if err != nil {
@@ -54,7 +54,8 @@ func Served(s *schemav1.Schema) (*Set, error) {
 	return set, nil
 }
 
-// setOptional has fields or parameters be optional as their schema says, unless the contract lacks some.
+// setOptional marks fields or parameters as optional according to their schema. It does nothing if the contract lacks
+// some of them.
 func setOptional[T interface{ GetOptional() bool }](fields []Field, described []T) {
 	if len(fields) == len(described) {
 		for i, d := range described {
@@ -77,7 +78,7 @@ type writer struct {
 	schema *schemav1.Schema
 	types  map[string]*schemav1.Definition
 	lines  []string
-	// under are the plain types that are being written, which may be made of themselves.
+	// under has the plain types that are being written, to detect recursive types.
 	under map[string]bool
 }
 
@@ -132,7 +133,7 @@ func (w *writer) fields(d *schemav1.Definition) string {
 	return "{" + strings.Join(out, ", ") + "}"
 }
 
-// wordKinds are the kinds that are a word of a contract.
+// wordKinds are the kinds that a contract writes as one word.
 var wordKinds = map[schemav1.Type_Kind]Kind{
 	schemav1.Type_KIND_NIL: Nil, schemav1.Type_KIND_BOOL: Bool, schemav1.Type_KIND_INT: Int, schemav1.Type_KIND_UINT: Int,
 	schemav1.Type_KIND_FLOAT: Float, schemav1.Type_KIND_COMPLEX: Complex, schemav1.Type_KIND_STRING: Text,

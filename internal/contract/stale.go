@@ -12,11 +12,11 @@ import (
 // Connect is the name of a function that every module has, and that does nothing. Drivers call it with the contract of the whole module when they connect.
 const Connect = "<connect>"
 
-// staleMax is how many functions an error tells of.
+// staleMax limits the number of functions that an error lists.
 const staleMax = 10
 
-// Stale returns the error of callers that believe a contract which the functions in a file do not keep; nil if all calls work. served returns the function of a
-// name, or nil.
+// Stale returns an error if the functions in a file do not match the callers' contract, and nil if all calls work.
+// served looks a function up by its name, and returns nil if there is none.
 func Stale(believed, file string, served func(name string) *Func) *mobulav1.ErrorValue {
 	set, err := Parse(believed)
 	if err != nil {

@@ -17,15 +17,14 @@ const (
 	Draining ConnectionState = core.Draining
 	// Reconnecting means that the session is lost. Calls fail with NodeLost until the program has a new one.
 	Reconnecting ConnectionState = core.Reconnecting
-	// Closed means that the program has no session, and opens none by itself.
+	// Closed means that the program has no session, and does not reconnect.
 	Closed ConnectionState = core.Closed
 )
 
-// WithReconnect says whether a program that has joined a running node opens a new session after it has lost its own. The default is true, unless
-// MOBULA_RECONNECT is 0. The context from Init and the handles of detached actors stay valid, and refs do not.
-//
-// By default, a remote driver with one address first waits up to ten minutes for its connection to return. With WithReconnect(true), it waits
-// at most three seconds.
+// WithReconnect sets whether a program reconnects after it has lost the running node that it had joined. The default is
+// true, unless MOBULA_RECONNECT is 0. The context from Init and the handles of detached actors stay valid, but refs
+// become invalid. By default, a remote driver with one address first waits up to ten minutes for its connection to
+// return. With WithReconnect(true), it waits at most three seconds.
 func WithReconnect(on bool) InitOption { return func(c *initConfig) { c.reconnect = &on } }
 
 // ConnectionStateOf returns the state of the connection that calls with ctx use.

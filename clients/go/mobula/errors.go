@@ -27,7 +27,7 @@ const (
 	ActorDied
 	// ActorUnavailable: the actor is being restarted.
 	ActorUnavailable
-	// Cancelled: the task was cancelled, or the wait was. errors.Is finds context.Canceled.
+	// Cancelled: the task or the wait was cancelled. errors.Is finds context.Canceled.
 	Cancelled
 	// DeadlineExceeded: the caller's deadline passed. errors.Is finds context.DeadlineExceeded.
 	DeadlineExceeded
@@ -158,7 +158,7 @@ func (e Execution) String() string {
 type Error struct {
 	// Kind is what happened.
 	Kind ErrorKind
-	// Reason says why it happened, where the kind leaves that open.
+	// Reason distinguishes the causes of a kind that has several.
 	Reason ErrorReason
 	// Message is a readable description. Its wording may change, so do not parse it.
 	Message string

@@ -70,8 +70,8 @@ func (h Handle) handle() Handle { return h }
 // Kill kills an actor immediately and permanently. Queued calls fail, and the outcome of running calls is unknown.
 func Kill(a Actor) error { return kill(a, true) }
 
-// KillRestart kills an actor's current incarnation immediately. The actor is restarted if it has restarts left. A constructor
-// that runs in a shared process returns first, and an actor that still waits for its process is left as it is.
+// KillRestart kills an actor immediately, and restarts it if it has restarts left. A constructor that runs in a shared
+// process finishes first. If the actor still waits for its process, KillRestart does nothing.
 func KillRestart(a Actor) error { return kill(a, false) }
 
 func kill(a Actor, noRestart bool) error {

@@ -10,7 +10,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 )
 
-// LogHandler returns a handler that adds what a record's context knows, and passes the record to next. In a task, it adds task_id, function
+// LogHandler returns a handler that adds the task and the trace to each record, and passes it to next. In a task, it adds task_id, function
 // and attempt, and in an actor also actor_id. In a trace, it adds trace_id and span_id. These attributes are outside of any group.
 //
 // Only records with a context get them, so log with functions such as slog.InfoContext. Workers do not run main, so install the handler in a

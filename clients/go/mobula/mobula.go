@@ -69,7 +69,7 @@ func (c *initConfig) ChangeDashboard(change func(*dashboardconfig.Settings), ann
 	c.announce = announce
 }
 
-// Refuse is how an option of package stub makes Init fail.
+// Refuse makes Init fail with an error. It is for the options of package stub.
 func (c *initConfig) Refuse(err error) { c.refused = err }
 
 // ofNode names the options that only a node can honour that Init starts.

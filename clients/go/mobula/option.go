@@ -224,7 +224,7 @@ func Env(name, value string) Option {
 	})
 }
 
-// Label attaches a label for people and queries.
+// Label attaches a label to a task or an actor, for listings and queries.
 func Label(name, value string) Option {
 	return plain(func(o *mobulav1.Options) {
 		if o.Labels == nil {

@@ -6,14 +6,14 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// ErrorReason says why an error happened, where its ErrorKind leaves that open. Branch on the reason, never on the message:
+// ErrorReason distinguishes the causes of an ErrorKind that has several. Branch on the reason, never on the message:
 //
 //	if e, ok := errors.AsType[*mobula.Error](err); ok && e.Reason == mobula.ReasonActorKilled { ... }
 type ErrorReason uint8
 
 // The reasons of errors. They have the numbers of ErrorReason in proto/mobula/v1/value.proto.
 const (
-	// NoReason means that there is no more to say than the kind, or that the node is too old to send reasons.
+	// NoReason means that the kind needs no further detail, or that the node is too old to send reasons.
 	NoReason ErrorReason = iota
 	// ReasonArgumentFailed means that the task did not run because an argument failed. The error has the kind of the argument's error, and wraps it.
 	ReasonArgumentFailed
@@ -35,7 +35,8 @@ const (
 	ReasonActorStopped
 	// ReasonActorOwnerDied means that the actor was stopped because its owner node was declared dead.
 	ReasonActorOwnerDied
-	// ReasonObjectNotReconstructed means that the object was lost with its node, and cannot be reconstructed for a reason without a constant.
+	// ReasonObjectNotReconstructed means that the object was lost with its node and cannot be reconstructed, and that no
+	// more specific reason applies.
 	ReasonObjectNotReconstructed
 	// ReasonObjectOwnerDied means that the object was lost with its owner node.
 	ReasonObjectOwnerDied

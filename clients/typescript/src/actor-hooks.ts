@@ -1,4 +1,4 @@
-// What the code of an actor uses to save its state and to exit.
+// The hooks with which an actor saves its state and exits.
 
 import { invalid } from "./options.js";
 import { running } from "./task.js";

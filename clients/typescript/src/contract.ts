@@ -1,5 +1,5 @@
-// What a generated module believes of its functions, as text (internal/contract has the grammar). The program that serves them compares it with what it has; here it
-// stops the calls that no compiler has looked at.
+// A contract is the text of the signatures that a generated module expects. internal/contract has the grammar. The
+// serving program compares the contract with its functions, and this file checks calls at run time.
 import { Keywords } from "./calls.js";
 import { MobulaError } from "./errors.js";
 import { Ref } from "./refs.js";

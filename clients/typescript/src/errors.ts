@@ -33,8 +33,8 @@ export type ErrorCode =
   | "GET_TIMEOUT";
 
 /**
- * Why an error happened, where its code leaves that open. The names are those of ErrorReason in proto/mobula/v1/value.proto. It is "" if there is no more to
- * say than the code, or if the node is too old to send reasons.
+ * The cause of an error whose code has several causes. The names are those of ErrorReason in
+ * proto/mobula/v1/value.proto. It is "" if the code needs no further detail, or if the node is too old to send reasons.
  */
 export type ErrorReason =
   | ""
@@ -72,7 +72,7 @@ export interface ErrorDetails {
 export class MobulaError extends Error {
   override readonly name: string = "MobulaError";
   readonly code: ErrorCode;
-  /** Why it happened; may be empty. Branch on the code and the reason, never on the message. */
+  /** The cause of the error, or "". Branch on the code and the reason, never on the message. */
   readonly reason: ErrorReason;
   /** The dead or unavailable actor in hexadecimal; empty for other errors. */
   readonly actorId: string;
@@ -80,7 +80,7 @@ export class MobulaError extends Error {
   readonly objectId: string;
   /** Whether the work may have happened. */
   readonly execution: Execution;
-  /** What to do about it; may be empty. */
+  /** Advice on how to correct the error, or "". */
   readonly hint: string;
   /** The function or method that the error is about; may be empty. */
   readonly function: string;

@@ -1,4 +1,4 @@
-// Messages of protobuf, field by field.
+// Reads and writes protobuf messages field by field.
 
 /** The most bytes of a tag and a number. */
 export const FIELD_BYTES = 16;

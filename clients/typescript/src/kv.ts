@@ -13,7 +13,7 @@ const RESERVED = "mobula.dev/"; // the node lets a client name the namespace of 
 /** The value of a key. */
 export interface Entry {
   readonly value: Buffer;
-  /** Counts the writes of the key, from 1. */
+  /** The number of writes of the key so far. */
   readonly version: number;
 }
 

@@ -10,7 +10,7 @@ const CONCURRENCY = 64;
 
 /** Options of `map`. */
 export interface MapOptions {
-  /** How many calls may have been submitted whose outcomes the loop has not handled yet; 64 by default. */
+  /** The limit on calls that are submitted and not yet handled by the loop. The default is 64. */
   readonly concurrency?: number;
   /** Whether the outcomes come in the order of the inputs, which is the default. Otherwise they come as the calls finish. */
   readonly ordered?: boolean;

@@ -9,9 +9,9 @@ import { checkPriority } from "./priority.js";
 
 /** The resources and placement of a task, an actor or a method call. */
 interface ResourceOptions {
-  /** CPUs; a task has one by default, and an actor none while it runs. */
+  /** The number of CPUs. By default, a task needs one CPU, and a running actor needs none. */
   readonly numCpus?: number;
-  /** GPUs; fractions only below one. */
+  /** The number of GPUs. Only an amount below one may be a fraction. */
   readonly numGpus?: number;
   /** Memory in bytes. */
   readonly memory?: number;
@@ -19,9 +19,9 @@ interface ResourceOptions {
   readonly resources?: Readonly<Record<string, number>>;
   /** The order among the waiting work of the same job, from −9 to 9; 0 by default. Higher starts first. */
   readonly priority?: number;
-  /** Whether it runs in its own process. */
+  /** Whether the task or the actor runs in its own process. */
   readonly isolated?: boolean;
-  /** Labels for people and queries. */
+  /** Labels for listings and queries. */
   readonly labels?: Readonly<Record<string, string>>;
   /** Labels that the node must have: { zone: "a" }, or with an expression, { zone: "in(a,b)" }. "exists()" and a leading "!" work too. */
   readonly labelSelector?: Readonly<Record<string, string>>;
@@ -33,9 +33,12 @@ interface ResourceOptions {
     | "spread"
     | { readonly nodeId: string; readonly soft?: boolean }
     | { readonly placementGroup: PlacementGroup; readonly bundle?: number };
-  /** Variables of the environment of its process. */
+  /** Environment variables for the worker's process. */
   readonly env?: Readonly<Record<string, string>>;
-  /** The directory in which its process starts and from which it imports; by default that of the program. A remote driver does not send it. */
+  /**
+   * The directory in which the worker starts, and from which it imports. The default is the program's directory. A
+   * remote driver does not upload this directory.
+   */
   readonly workingDir?: string;
 }
 
@@ -49,7 +52,7 @@ interface CallOptions {
   readonly retryDelayMaxMs?: number;
   /** Cancels the task when it aborts. */
   readonly signal?: AbortSignal;
-  /** How many results a call has: the elements of the list that the function returns. */
+  /** The number of results of a call. The function must return a list with that many elements. */
   readonly numReturns?: number;
   /** How many unread items a stream may have before its producer waits. */
   readonly backpressure?: number;
@@ -94,9 +97,9 @@ export interface ActorOptions extends ResourceOptions {
   readonly maxRestarts?: number;
   /** The default `maxTaskRetries` of its methods. */
   readonly maxTaskRetries?: number;
-  /** Calls that run at the same time; 1 by default. */
+  /** The number of calls that may run at the same time. The default is 1. */
   readonly maxConcurrency?: number;
-  /** Further limits by name: { health: 1 }. The calls of a group do not wait for those of other groups. */
+  /** Named groups of calls, each with its own limit: { health: 1 }. The calls of a group do not wait for the calls of other groups. */
   readonly concurrencyGroups?: Readonly<Record<string, number>>;
   /** How many calls may be pending for the actor. */
   readonly maxPendingCalls?: number;

@@ -71,7 +71,7 @@ export interface InitOptions extends NodeSettings, DashboardOptions {
   readonly project?: Project | false;
 }
 
-/** The node that the program uses, until it is disposed of: `await using cluster = await init()`. */
+/** The program's connection to its node. Disposing of it calls `shutdown`: `await using cluster = await init()`. */
 export interface Cluster extends AsyncDisposable {
   readonly namespace: string;
   /** The node's id, for the option `scheduling`. */

@@ -20,9 +20,9 @@ const CONFIG_BYTES = 64 << 10; // in base64 and with two paths, it must fit a va
  */
 export type Middleware = (task: TaskContext, next: () => Promise<void>) => unknown;
 
-/** What a set-up function can add to its worker. */
+/** The hooks with which a set-up function adds teardowns and middleware to its worker. */
 export interface SetupContext {
-  /** Adds a function that runs when the worker exits in order, or when the set-up fails. The function that was added last runs first. */
+  /** Adds a teardown, which runs when the worker exits gracefully or the set-up fails. Teardowns run in reverse order. */
   readonly defer: (teardown: () => unknown) => void;
   /** Adds middleware. The middleware that was added first is the outermost. */
   readonly use: (middleware: Middleware) => void;

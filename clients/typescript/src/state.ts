@@ -59,11 +59,11 @@ export interface TaskInfo {
 
 /** Options of a list of actors or tasks. */
 export interface ListOptions<State> extends WaitOptions {
-  /** Lists only those in this state. */
+  /** Lists only the rows with this state. */
   readonly state?: State;
-  /** Lists those of all jobs. By default only those of this program's job are listed. */
+  /** Lists the rows of all jobs. By default, the list covers only this program's job. */
   readonly allJobs?: boolean;
-  /** Lists only the oldest, at most 10,000. Without a limit, the call rejects if more than 10,000 match. */
+  /** Lists only this many of the oldest rows, up to 10,000. Without a limit, the call rejects if more than 10,000 rows match. */
   readonly limit?: number;
 }
 

@@ -3,14 +3,14 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import type { Trace } from "./tracing.js";
 import type { TaskNumber } from "./wire.js";
 
-/** A task that runs in this process, as whatever it calls sees it. */
+/** The context of a task that runs in this process. */
 export interface Running {
-  /** What the program is told of it. */
+  /** The description that `currentTask` returns. */
   readonly context: TaskContext;
   readonly number: TaskNumber;
   /** The trace to which its calls belong. */
   readonly trace: Trace;
-  /** Is called when the task begins to wait: for an object that was asked for, or something else. It returns what is called when it goes on. */
+  /** Is called when the task begins to wait, with the awaited object if there is one. It returns a function to call when the task resumes. */
   readonly waits: (asked: Uint8Array | undefined) => () => void;
   /** Makes the actor exit after this call. It returns false if the task is not a running method. */
   readonly exitActor: () => boolean;
@@ -30,7 +30,7 @@ export interface TaskContext {
   readonly signal: AbortSignal;
 }
 
-/** A module that a worker evaluates, as its code sees it. */
+/** The context of a module that a worker is evaluating. */
 export interface Loading {
   /** Whether the module has called `init`, which shows that it is a driver's program. */
   readonly hasCalledInit: boolean;
@@ -48,7 +48,7 @@ let serves = false;
 let replays = false; // this process runs tasks, but is not a worker
 let awaited: Loading | undefined;
 
-/** Returns the task out of which this is called; undefined elsewhere. */
+/** Returns the calling task, or undefined outside a task. */
 export function running(): Running | undefined {
   const store = serves ? storage.getStore() : undefined;
   return store && "waits" in store ? store : undefined;

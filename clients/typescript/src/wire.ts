@@ -1,5 +1,5 @@
-// The messages that every call costs, written and read field by field: the protobuf library, which knows them by reflection, takes several times as
-// long. Their schemas are in proto/mobula/v1.
+// Hand-written codecs for the messages that every call needs. The protobuf library uses reflection, and takes several
+// times as long. The schemas are in proto/mobula/v1.
 
 import { FIELD_BYTES, NOTHING, Reader, Writer } from "./fields.js";
 import type { Trace } from "./tracing.js";

@@ -33,7 +33,8 @@ func init() { agent.EmbedClusters(cluster.Open) }
 
 // Node describes the resources and labels of a node.
 type Node struct {
-	// CPUs is the number of CPUs that tasks may use; 0 means 1. GPUs is taken as given, whatever the machine has.
+	// CPUs is the number of CPUs that tasks may use, and 0 means 1. The node offers the given number of GPUs even if the
+	// machine lacks them.
 	CPUs float64
 	GPUs int
 	// Memory is the memory that tasks may request, in bytes; 0 means a share of the machine's memory.

@@ -153,10 +153,10 @@ func specOf[H Handle](c Config, create func(context.Context) H) pool.Spec[replic
 
 type replica[H Handle] struct{ handle H }
 
-// Watch only waits: the next call finds out that an actor is dead, and goes to another.
+// Watch only waits. The next call detects a dead actor, and goes to another replica.
 func (replica[H]) Watch(ctx context.Context) { <-ctx.Done() }
 
-// Stop ends the actor.
+// Stop stops the actor.
 func (r replica[H]) Stop(context.Context, time.Duration) {
 	_ = mobula.Kill(r.handle) // it fails when there is no actor, or no session, left
 }

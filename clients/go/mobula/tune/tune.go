@@ -53,7 +53,7 @@ func Steps[C, R any](remote func(context.Context, C, ...mobula.Option) mobula.St
 	}
 }
 
-// Experiment says what is searched, and how.
+// Experiment describes the function to optimize, the search space and the search method.
 type Experiment[C, R any] struct {
 	Objective Objective[C, R]
 	// Space returns one configuration. It is called once for each trial, by the goroutine that called Run.
@@ -62,9 +62,10 @@ type Experiment[C, R any] struct {
 	Samples int
 	// Seed decides the random values: the same seed gives the same configurations.
 	Seed uint64
-	// Minimize or Maximize, and not both, gives the score of a result. Several goroutines call it at once.
+	// Minimize or Maximize returns the score of a result. Set exactly one of them. Several goroutines call it
+	// concurrently.
 	Minimize, Maximize func(R) float64
-	// ASHA stops poor trials early. With nil, all run to their end.
+	// ASHA stops poor trials early. If it is nil, every trial runs to completion.
 	ASHA *ASHA
 	// Concurrency is how many trials run at a time. Zero means the number of CPUs in the cluster.
 	Concurrency int

@@ -1,4 +1,4 @@
-// Values that JavaScript has no type of its own for.
+// Classes for the values that have no built-in type in JavaScript.
 
 /** A number that is sent as a 64-bit or 32-bit float even if it is whole. Received floats are plain numbers. */
 export class Float {

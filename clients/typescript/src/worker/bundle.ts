@@ -7,7 +7,7 @@ import type { Import } from "./find.js";
 import { ModuleLoad } from "./module-load.js";
 import { start } from "./start.js";
 
-/** What the command of `workerArgs` leaves in a global variable. */
+/** The data that the command of `workerArgs` stores in a global variable. */
 interface Handover {
   readonly load: Import;
   readonly imported: Promise<object>;

@@ -1,5 +1,5 @@
-// What generated stubs believe of a module is compared with what it is, before any of its functions runs for them. Its types are gone when it runs: they are
-// known where `mobula-gen --beside` has left its schema.
+// Compares the stubs' contract with the module's schema before any of its functions runs. Types do not exist at run
+// time, so they are known only if `mobula-gen --beside` has written the schema.
 import { readFileSync } from "node:fs";
 
 import { CONNECT } from "../connect.js";
@@ -28,7 +28,7 @@ export class Contracts {
     this.#finder = finder;
   }
 
-  /** Rejects if the module of a template does not keep its contract. */
+  /** Rejects if the module of a template does not match the template's contract. */
   kept(template: Template): Promise<void> {
     let outcome = this.#compared.get(template);
     if (!outcome) {

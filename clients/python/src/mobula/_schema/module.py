@@ -1,4 +1,4 @@
-"""A module as a schema: its remote functions and classes, with their annotations."""
+"""Builds the schema of a module from the annotations of its remote functions and classes."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _OPTIONS = {
     "max_task_retries": "max_task_retries", "max_pending_calls": "max_pending_calls", "max_concurrency": "max_concurrency", "priority": "priority",
     "_generator_backpressure_num_objects": "backpressure",
 }  # fmt: skip
-"""Options by what they are called in schemas."""
+"""The names of the options in a schema."""
 
 _UNSET = object()
 _ANY: Json = {"kind": "KIND_ANY"}
@@ -48,16 +48,16 @@ def describe(name: str) -> Json:
 
 
 def as_served(name: str) -> Json:
-    """Returns the schema of a module as its callers meet it.
+    """Returns the schema with which the contracts of callers are compared.
 
-    What cannot be described is any value: a function without annotations breaks no other one. What the module has imported counts too, and so do
-    methods that are static or wrapped.
+    A type that cannot be described becomes ``Any``, so a function without annotations does not affect other functions.
+    The schema includes imported names, and static and wrapped methods.
     """
     return _Module(name, served=True).describe()
 
 
 class _Module:
-    """One module while it is described."""
+    """Collects the schema of one module."""
 
     def __init__(self, name: str, *, served: bool = False) -> None:
         self.name = name
@@ -70,7 +70,7 @@ class _Module:
     def describe(self) -> Json:
         functions, actors = [], []
         for name, thing in sorted(vars(self.module).items()):
-            if not issubclass(type(thing), (RemoteFunction, ActorClass)):  # isinstance would wake a lazy proxy
+            if not issubclass(type(thing), (RemoteFunction, ActorClass)):  # isinstance would evaluate a lazy proxy.
                 continue
             if name.startswith("_") or (thing.__module__ != self.name and not self.served):
                 continue
@@ -89,7 +89,7 @@ class _Module:
         self.problems.append(Problem(self.source.path, self.source.line(name, part), what, why, fix))
 
     def actor(self, thing: ActorClass[Any], name: str) -> Json:
-        """Describes a class. It is known to callers by the name that the module gives it."""
+        """Describes a class under the name that it has in the module."""
         cls: Any = thing._class
         constructor = self.function(cls.__init__, name, name, {}, method_of=cls) if "__init__" in _attributes(cls) else {"name": name, "id": name}
         constructor.pop("results", None)
@@ -128,7 +128,7 @@ class _Module:
         return out | self.options(options)
 
     def typed(self, where: str, part: str, what: str, hint: Any, name: str) -> Json:
-        """Converts an annotation; to any value when it cannot be, which is a problem."""
+        """Converts an annotation. If that fails, it records a problem and returns the type of any value."""
         if hint is _UNSET:
             self.problem(where, part, f"{what} has no type", "callers in other languages need one", "annotate it; typing.Any is any plain value")
             return _ANY
@@ -166,7 +166,7 @@ class _Module:
         return {"results": [{"type": self.typed(where, "return", what, hint, name)}]}
 
     def options(self, options: Mapping[str, Any]) -> Json:
-        """Returns the options that hold where a call gives none, as texts."""
+        """Returns the default options of calls, as strings."""
         out = {_OPTIONS[k]: _number(v) for k, v in options.items() if k in _OPTIONS and v is not None}
         if options.get("resources"):
             out["resources"] = ",".join(f"{k}:{_number(v)}" for k, v in sorted(options["resources"].items()))
@@ -182,7 +182,7 @@ class _Module:
 
 
 def _vague_hints(function: Callable[..., Any], count: Any) -> dict[str, Any]:
-    """Stands for annotations that cannot be evaluated."""
+    """Returns ``Any`` for annotations that cannot be evaluated."""
     hints: dict[str, Any] = dict.fromkeys([*read_signature(function).parameters, "return"], Any)
     if is_generator(function) or count == "streaming":
         hints["return"] = Iterator[Any]
@@ -194,7 +194,7 @@ def _vague_hints(function: Callable[..., Any], count: Any) -> dict[str, Any]:
 
 
 def _attributes(cls: type) -> dict[str, Any]:
-    """Returns what a class has of its own and of its bases, but for built-in ones."""
+    """Returns the members of a class and of its bases, except those of built-in classes."""
     out: dict[str, Any] = {}
     for base in reversed(cls.__mro__):
         if base.__module__ not in ("builtins", "typing", "abc") and not base.__module__.startswith("mobula."):
@@ -203,7 +203,7 @@ def _attributes(cls: type) -> dict[str, Any]:
 
 
 def _rest(p: inspect.Parameter) -> Json:
-    """Describes how a parameter is given."""
+    """Describes how a parameter is passed."""
     out: Json = {}
     if p.default is not p.empty or p.kind is p.VAR_POSITIONAL:
         out["optional"] = True

@@ -1,4 +1,4 @@
-"""What is wrong with a module, and where."""
+"""The problems that prevent a module from being described, with their locations."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ class SchemaError(Exception):
         self.problems = problems
 
 
-class Refusal(Exception):  # it is caught where the place is known
-    """A type cannot cross: ``path`` leads to the part of it because of which."""
+class Refusal(Exception):  # The code that catches it adds the source location.
+    """A type cannot be sent to another language. ``path`` leads to the offending part."""
 
     def __init__(self, why: str, fix: str, path: str = "") -> None:
         super().__init__(why)
@@ -39,5 +39,5 @@ class Refusal(Exception):  # it is caught where the place is known
         self.path = path
 
     def under(self, step: str) -> Refusal:
-        """Returns the refusal as seen from outside, one step up."""
+        """Returns the refusal for the enclosing type, with one more step in its path."""
         return Refusal(self.why, self.fix, step + self.path)

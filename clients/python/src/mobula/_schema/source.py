@@ -1,4 +1,4 @@
-"""Where the parts of a module are in its source."""
+"""Finds the source lines of a module's definitions."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class Source:
         self._lines: dict[tuple[str, str], int] = {}
         try:
             tree = ast.parse(inspect.getsource(module))
-        except (OSError, TypeError, SyntaxError):  # compiled: there are no lines to show
+        except (OSError, TypeError, SyntaxError):  # A compiled module has no source lines.
             return
         self._visit(tree, "")
 
@@ -37,5 +37,5 @@ class Source:
                 self._visit(child, outer)
 
     def line(self, name: str, part: str = "") -> int:
-        """Returns the line of a function or a class by its qualified name, or of a parameter of it; 1 where that is not known."""
+        """Returns the line of a function, a class or a parameter. Returns 1 if the line is unknown."""
         return self._lines.get((name, part)) or self._lines.get((name, ""), 1)

@@ -1,4 +1,4 @@
-"""Annotations of Python as types of schemas, which are dicts as proto/mobula/schema/v1/schema.proto has them in JSON."""
+"""Converts Python annotations to schema types, which are dicts in the JSON form of proto/mobula/schema/v1/schema.proto."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ class Types:
         self._unions: dict[frozenset[type], str] = {}
 
     def convert(self, hint: Any, name: str) -> Json:
-        """Returns the type of an annotation. ``name`` is for what has none of its own. Raises Refusal."""
+        """Returns the schema type of an annotation, or raises Refusal. An anonymous type gets ``name``."""
         if type(hint).__name__ == "TypeAliasType":
             hint = hint.__value__
         if isinstance(hint, typing.NewType):
@@ -81,7 +81,7 @@ class Types:
         try:
             if hint in _PLAIN:
                 return _PLAIN[hint]
-        except TypeError:  # not to be hashed
+        except TypeError:  # The annotation is not hashable.
             pass
         origin, args = typing.get_origin(hint), typing.get_args(hint)
         if type(origin).__name__ == "TypeAliasType":  # a generic alias, as NDArray is in newer versions of NumPy
@@ -90,7 +90,7 @@ class Types:
             return self.convert(value[free] if free else given.get(value, value), name)
         if origin is typing.Annotated or origin in (typing.Required, typing.NotRequired):
             return self.convert(args[0], name)
-        if origin in (*_LISTS, *_MAPS, tuple) and not hasattr(hint, "__args__"):  # as typing.List
+        if origin in (*_LISTS, *_MAPS, tuple) and not hasattr(hint, "__args__"):  # such as a bare typing.List
             return _PLAIN[dict if origin in _MAPS else list]
         if origin is None:
             return self._of_class(hint, name)
@@ -153,16 +153,16 @@ class Types:
         if len(converted) == 1:
             element = converted[0]
         elif kinds == {"KIND_INT", "KIND_FLOAT"}:
-            element = _PLAIN[float]  # as checkers of Python have it
+            element = _PLAIN[float]  # Type checkers also accept an int as a float.
         else:
             structures = [c for c in converted if c["kind"] == "KIND_DECLARED" and self.definitions[c["id"]].get("form") != "FORM_ENUM"]
-            if len(structures) > 1:  # behind aliases
+            if len(structures) > 1:  # Aliases have hidden these structures.
                 raise Refusal(_UNTAGGED, "list the classes themselves in one union")
             element = {"kind": "KIND_UNION", "elements": converted}
         return {"kind": "KIND_OPTIONAL", "element": element} if len(some) < len(args) else element
 
     def _discriminated(self, cases: list[Any], name: str) -> Json:
-        """Returns the union of structures that each have their own Literal in one field. It is named by the module, or after its place."""
+        """Returns a discriminated union of structures. If the module has no name for the union, it is named after the place that uses it."""
         key = frozenset(cases)
         if key not in self._unions:
             tags = [tags_of(hints_of(cls)) for cls in cases]
@@ -207,7 +207,7 @@ class Types:
         return {"kind": "KIND_DECLARED", "id": ident}
 
     def _fresh(self, name: str) -> str:
-        """Returns a name for a definition that no other has."""
+        """Returns a unique name for a definition."""
         taken = {d["name"] for d in self.definitions.values()}
         fresh, i = name, 2
         while fresh in taken:
@@ -226,7 +226,7 @@ class Types:
             }
             return {**doc, "form": "FORM_STRUCTURE", "fields": self._fields(cls, [f.name for f in dataclasses.fields(cls)], optional)}
         if typing.is_typeddict(cls):
-            full = hints_of(cls, extras=True)  # what __optional_keys__ does not see where annotations are texts
+            full = hints_of(cls, extras=True)  # __optional_keys__ is incomplete if the annotations are strings.
             optional = {k for k, v in full.items() if typing.get_origin(v) is typing.NotRequired or (k in cls.__optional_keys__ and not _required(v))}
             return {**doc, "form": "FORM_STRUCTURE", "fields": self._fields(cls, list(full), optional)}
         raise Refusal(f"a {cls.__name__} cannot be sent to other languages", "make it a dataclass, or use built-in types")
@@ -241,7 +241,7 @@ class Types:
         return out
 
     def _literal(self, values: tuple[Any, ...], name: str) -> Json:
-        """Returns the enum of a Literal: it has the name that the module gives it, or that of where it stands."""
+        """Returns the enum of a Literal. If the module has no name for the Literal, it is named after the place that uses it."""
         if not (all(type(v) is str for v in values) or all(type(v) is int for v in values)):
             raise Refusal("other languages support only enums of strings and enums of integers", "use only strings, or the type of the values")
         known = self._literals.get(values)
@@ -272,21 +272,21 @@ def hints_of(thing: Any, *, extras: bool = False) -> dict[str, Any]:
         return typing.get_type_hints(thing, include_extras=extras)
     except NameError as e:
         raise Refusal(f"its annotation mentions {e.name}, which is not defined at run time", "import it outside of TYPE_CHECKING too") from None
-    except Exception as e:  # they are the user's expressions
+    except Exception as e:  # Annotations are the user's code, and may raise anything.
         raise Refusal(f"its annotations cannot be read: {e}", "write types") from None
 
 
 def doc_of(thing: Any) -> Json:
-    """Returns the documentation that somebody has written, if there is one."""
+    """Returns the docstring, unless it is missing or generated."""
     text = inspect.cleandoc(thing.__doc__) if isinstance(getattr(thing, "__doc__", None), str) else ""
     name = getattr(thing, "__name__", "")
     if not text or (isinstance(thing, type) and (text.startswith(f"{name}(") or text == inspect.getdoc(thing.__mro__[1]))):
-        return {}  # what dataclasses and enums write by themselves
+        return {}  # Dataclasses and enums generate these docstrings.
     return {"doc": text}
 
 
 def pascal(name: str) -> str:
-    """Writes a name as MaxRetries."""
+    """Converts a name to the form MaxRetries."""
     return "".join(part[:1].upper() + part[1:] for part in name.split("_"))
 
 
@@ -316,7 +316,7 @@ def _values(values: dict[str, Any]) -> Json:
 
 
 def _scalar(cls: Any) -> Json:
-    """Returns the type of a scalar of numpy."""
+    """Returns the schema type of a NumPy scalar."""
     import numpy
 
     try:
@@ -330,7 +330,7 @@ def _scalar(cls: Any) -> Json:
 
 
 def _tensor(args: tuple[Any, ...]) -> Json:
-    """Returns the type of an array of numpy, which says its shape and its element."""
+    """Returns the schema type of a NumPy array, from its shape and its element type."""
     out: Json = {"kind": "KIND_TENSOR"}
     shape, dtype = map(typing.get_args, args)
     element = next(iter(dtype), Any)

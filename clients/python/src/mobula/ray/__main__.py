@@ -38,8 +38,8 @@ def main(arguments: list[str]) -> None:
     if (arguments[0].startswith("-") and arguments[0] not in ("-m", "-c")) or (arguments[0] in ("-m", "-c") and len(arguments) < 2):
         print(f"mobula.ray: expected a script, a module or a command after {arguments[0]}\n{_USAGE}", file=sys.stderr)
         sys.exit(2)
-    # Python processes that the program starts find a package ray there that is Mobula too: by PYTHONPATH or, those that multiprocessing
-    # spawns, by this process's sys.path.
+    # In the program's subprocesses, `import ray` must import Mobula too. They find that package through PYTHONPATH.
+    # The children that multiprocessing spawns find it through this process's sys.path.
     os.environ["PYTHONPATH"] = os.pathsep.join([_hook.PATH, *filter(None, [os.environ.get("PYTHONPATH")])])
     sys.path.insert(1, _hook.PATH)
     try:
@@ -97,7 +97,7 @@ def _load(arguments: list[str], module: ModuleType) -> CodeType:
         sys.exit(2)
     # `python -m` has put the working directory there; a script gets its own.
     sys.path[0] = os.path.dirname(os.path.realpath(script))
-    # sys.argv[0] stays as it was given; the file must mean the same when the program has changed its directory, and in workers.
+    # sys.argv[0] is unchanged, but the file's path must stay valid in workers and after a change of directory.
     path = os.path.join(os.getcwd(), script)
     module.__file__ = path
     module.__cached__ = None  # type: ignore[attr-defined]
@@ -113,7 +113,7 @@ def _compile(source: bytes, name: str) -> CodeType:
 
 
 def _load_module(name: str, arguments: list[str], module: ModuleType) -> CodeType:
-    # What `python -m` and the profilers of the standard library do to find a module's code, its package imported first.
+    # `python -m` and the standard profilers find a module's code in the same way, after importing its package.
     import runpy
 
     sys.argv = ["-m", *arguments]
@@ -151,7 +151,7 @@ def _report(error: BaseException) -> NoReturn:
     BaseException.with_traceback(error, traceback)
     sys.excepthook(type(error), error, traceback)
     if isinstance(error, KeyboardInterrupt):
-        # As Python does: whoever waits for this process sees that the signal ended it. atexit runs first, as it would.
+        # Like Python, exit through the signal, so that the parent process sees it. The atexit handlers run first.
         import atexit
         import signal
 

@@ -1,4 +1,4 @@
-"""Packages of the drop-in that have the names of one of Mobula's own."""
+"""Lets a package below ``mobula.ray`` export the names of one of Mobula's packages."""
 
 from __future__ import annotations
 

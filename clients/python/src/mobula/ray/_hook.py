@@ -104,7 +104,7 @@ def explain_missing() -> None:
 
 
 def missing(name: str) -> str:
-    """Returns what is said of a name of Ray (such as "ray.tune") that is not there."""
+    """Returns the error message for a name of Ray that Mobula lacks."""
     if _bridged():
         from mobula.ray._wheel import find
 
@@ -117,7 +117,7 @@ def missing(name: str) -> str:
 
 
 def fall_back(name: str) -> ModuleType:
-    """Answers for an attribute of a package (such as "ray.util.timer") with a module of the bridge or of ``_frameworks``, or by AttributeError."""
+    """Resolves an attribute such as "ray.util.timer" to a module of the bridge or of ``_frameworks``, or raises AttributeError."""
     attribute = name.rpartition(".")[2]
     if _bridged() and not attribute.startswith("__") and _find(name):
         return optional_submodule(name)
@@ -127,7 +127,7 @@ def fall_back(name: str) -> ModuleType:
 
 
 class _Finder(MetaPathFinder):
-    """Finds ``ray`` and all below it."""
+    """Finds ``ray`` and its submodules."""
 
     def find_spec(self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> ModuleSpec | None:
         if fullname != "ray" and not fullname.startswith("ray."):
@@ -142,7 +142,7 @@ class _Finder(MetaPathFinder):
 
 
 class _Missing(MetaPathFinder):
-    """Is asked last, when nobody has found a module."""
+    """The last finder, which runs only if no other finder has found the module."""
 
     def find_spec(self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> ModuleSpec | None:
         if fullname.startswith(_HOME + "."):
@@ -152,7 +152,7 @@ class _Missing(MetaPathFinder):
 
 
 class Alias(Loader):
-    """Gives the module ``home`` to whoever imports it under the name of the spec."""
+    """Loads the module ``home`` under the name of the spec."""
 
     def __init__(self, home: str) -> None:
         self._home = home
@@ -165,7 +165,7 @@ class Alias(Loader):
         return module
 
     def exec_module(self, module: ModuleType) -> None:
-        module.__spec__ = self._spec  # importlib has put the alias's there
+        module.__spec__ = self._spec  # importlib has replaced it with the spec of the alias.
 
 
 def _for_frameworks(name: str) -> ModuleSpec | None:
@@ -182,7 +182,7 @@ def _find(name: str) -> ModuleSpec | None:
 
 
 def refuse(name: str) -> ModuleSpec | None:
-    """Answers for a finder that knows that there is no such module."""
+    """Reports a missing module on behalf of a finder."""
     # importlib.util.find_spec asks whether there is a module, and its callers expect None; import expects a reason.
     frame = sys._getframe(2)
     while frame is not None and frame.f_code.co_name in ("_find_spec", "find_spec"):

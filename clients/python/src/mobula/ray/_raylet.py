@@ -1,4 +1,4 @@
-"""Ray's ``ray._raylet``, as far as programs import it: ids, refs and generators, which in Ray are made in C++."""
+"""The ids, refs and generators of Ray's extension module ``ray._raylet``."""
 
 from __future__ import annotations
 

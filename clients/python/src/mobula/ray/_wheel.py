@@ -30,7 +30,7 @@ class Wheel(NamedTuple):
         return PathFinder.find_spec(name, [os.path.join(self.root, *name.split(".")[1:-1])])
 
     def lacks(self, name: str) -> str:
-        """Returns what is said when this release asks for a name that the bridge does not have."""
+        """Returns the error message for a name that this release needs and the bridge lacks."""
         return f"{name} is not available with the libraries of Ray {self.version} on Mobula; they are tested with Ray {RANGE}"
 
 
@@ -59,7 +59,7 @@ def installed() -> Wheel:
 
 
 class Partial:
-    """The base of what stands for a part of one of Ray's private classes: the rest is missing by name and version."""
+    """The base class of partial replacements for Ray's private classes. The error for a missing attribute names it and Ray's version."""
 
     def __getattr__(self, name: str) -> object:
         raise AttributeError(installed().lacks(f"{type(self).__name__}.{name}"), name=name)

@@ -1,4 +1,4 @@
-"""What all algorithms do alike: set up, iterate, evaluate, act, save and restore."""
+"""The base class of the algorithms, with their setup, training loop, evaluation and checkpoints."""
 
 from __future__ import annotations
 
@@ -113,11 +113,11 @@ class Algorithm(Trainable):
         self._announce("on_algorithm_init")
 
     def _blueprint(self, config: Any) -> Blueprint:
-        """Returns what a policy is made from, given its own settings."""
+        """Returns the blueprint of a policy with the given settings."""
         return blueprint_of(config, "actor_critic")
 
     def _check_training(self) -> None:
-        """Raises ValueError for what training would ignore. This is not checked earlier, so that every checkpoint still opens."""
+        """Raises ValueError for settings that training would ignore. They are not checked earlier, so that every checkpoint still opens."""
         check_overrides(self.config, self._per_policy | _scopes.added_by_user(self.config))
         for learner in self._learners.values():
             if learner.policy.blueprint.model_class is not None:
@@ -126,7 +126,7 @@ class Algorithm(Trainable):
                 check_trainable(learner.policy.model)
 
     def _apply_changes(self) -> None:
-        """Passes on what the program has changed in ``config``. Raises ValueError for a change that cannot take effect."""
+        """Applies the program's changes to ``config``. Raises ValueError for a change that cannot take effect."""
         changes = self._tracker.take(self.config)
         evaluation = _for_evaluation(self.config) if changes else self.config
         self.env_runner_group.reconfigure(changes)
@@ -144,7 +144,7 @@ class Algorithm(Trainable):
         raise NotImplementedError(f"{type(self).__name__} must define training_step()")
 
     def _sample(self, steps: int, overlap: int = 0) -> list[Trajectory]:
-        """Has all runners take so many steps in each environment, and counts them."""
+        """Samples the given number of steps in each environment of each runner, and counts them."""
         group = self.env_runner_group
         rollouts = group.each(_sample, [(steps, overlap)] * group.size)
         for rollout in rollouts:
@@ -255,7 +255,7 @@ class Algorithm(Trainable):
 
     def get_state(self) -> State:
         """Returns the state that is needed to resume training. It does not include unfinished episodes."""
-        with contextlib.suppress(ValueError):  # a refused change must not cost the checkpoint, which keeps the settings in force
+        with contextlib.suppress(ValueError):  # A refused change must not prevent the checkpoint, which stores the previous settings.
             self._apply_changes()
         usual = algorithm_class(self.config.algorithm_name) if self.config.algorithm_name in ALGORITHMS else Algorithm
         classes = {"algorithm": type(self), "config": type(self.config)}

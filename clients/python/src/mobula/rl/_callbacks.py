@@ -1,4 +1,4 @@
-"""The user's code that is called at events of a training."""
+"""Callbacks for the events of training."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class Hooks:
 
     def __init__(self, classes: object, functions: Mapping[str, object]) -> None:
         self._hooks: dict[str, list[Callable[..., object]]] = {}
-        if isinstance(classes, Mapping):  # the first generation: functions of one dict
+        if isinstance(classes, Mapping):  # Early versions of RLlib have functions that take one dict.
             for event, function in classes.items():
                 self._add(event, lambda function=function, **info: function(info))
         else:
@@ -82,12 +82,12 @@ class Hooks:
 
 
 def listed(value: Any) -> list[Any]:
-    """Returns a setting that may be nothing, one thing or several as a list."""
+    """Converts a setting with no value, one value or several values to a list."""
     return [] if value is None else list(value) if isinstance(value, list | tuple) else [value]
 
 
 def tolerant(function: Callable[..., T]) -> Callable[..., T]:
-    """Returns a function that passes on only the arguments that this one takes. RLlib has added some in every generation."""
+    """Wraps a function so that it gets only the arguments that it declares. Each version of RLlib has added arguments."""
     try:
         parameters = read_signature(function).parameters
     except ValueError:  # a built-in, such as str

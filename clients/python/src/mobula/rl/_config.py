@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 _DICT_NAMES = {"lambda_": "lambda", "framework_str": "framework", "callbacks_class": "callbacks"}
 _MERGED = ("model", "env_config", "replay_buffer_config", "exploration_config", "evaluation_config", "callback_functions")
-"""Dicts of which an update changes only the entries that it names."""
+"""The settings that are dicts, and that an update merges instead of replacing."""
 
 
 @dataclass(kw_only=True)
@@ -207,7 +207,7 @@ class AlgorithmConfig:
         return canonical(type(self).__name__, settings, self.__dataclass_fields__, aliases=ALIASES, fixed=FIXED)
 
     def _implied(self) -> Settings:
-        """Returns the settings that are no attributes: those of FIXED that were not set, and those that are stored inside another."""
+        """Returns the settings that are not attributes: unset entries of FIXED, and settings that are nested in another setting."""
         shared = self.model.get("vf_share_layers") if isinstance(self.model, dict) else None  # it may be a search space
         return {name: values[0] for name, values in FIXED.items()} | {"vf_share_layers": shared}
 

@@ -17,11 +17,11 @@ T = TypeVar("T")
 FORMAT = 2
 """Format 2 adds the user's classes, buffers of integers, metrics and random generators. Readers treat them as optional."""
 ALGORITHM = "algorithm.pkl"
-"""All that a training needs to go on: one file, so that it is never half old and half new."""
+"""The state that is needed to resume training. It is one file, so that it is replaced atomically."""
 POLICY = "policy.pkl"
-"""All that one policy needs to act."""
+"""The state that one policy needs to compute actions."""
 POLICY_FOLDERS = ("policies", "learner_group/learner/rl_module")
-"""Where programs of each generation look for a folder for each policy."""
+"""The folders in which different versions of RLlib store their policies."""
 
 
 def write(directory: StrPath, name: str, state: State) -> None:

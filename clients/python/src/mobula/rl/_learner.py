@@ -1,4 +1,4 @@
-"""Changing the weights of a policy by gradients."""
+"""Applies gradients to the weights of a policy."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _TINY, _SWEEP_EVERY = 1e-24, 256
 
 
 def scheduled(schedule: Schedule, steps: int) -> float:
-    """Returns the value of a schedule after so many sampled steps."""
+    """Returns the value of a schedule at a number of sampled steps."""
     points = np.asarray(schedule, float)
     return float(np.interp(steps, points[:, 0], points[:, 1]) if points.ndim else points)
 
@@ -42,16 +42,16 @@ class Learner(Generic[Config]):
     def __init__(self, policy: Policy, config: Config) -> None:
         self.policy, self.config = policy, config
         self.figures: list[dict[str, float]] = []
-        """Losses and the like, for each update of this iteration."""
+        """The metrics of each update in this iteration, such as losses."""
         self._updates = 0
         self._mean, self._squares, self._scratch = (np.zeros_like(policy.network.weights) for _ in range(3))
 
     def reconfigure(self, changes: Settings, sampled: int) -> None:
-        """Takes new values of settings, when so many steps have been sampled."""
+        """Applies changed settings, given the number of sampled steps."""
         self.config.update_from_dict(changes).validate()
 
     def descend(self, gradient: Array, steps: int, figures: dict[str, float]) -> None:
-        """Takes a step against a gradient, with the learning rate for so many sampled steps. Raises FloatingPointError if it is not finite."""
+        """Applies a gradient with the scheduled learning rate. Raises FloatingPointError if the gradient is not finite."""
         config, scratch = self.config, self._scratch
         norm = float(np.linalg.norm(gradient))
         if not math.isfinite(norm):
@@ -80,10 +80,10 @@ class Learner(Generic[Config]):
                 average[np.abs(average) < _TINY] = 0
 
     def get_state(self) -> State:
-        """Returns what is needed, beside the policy, to go on learning."""
+        """Returns the state that is needed to resume training, apart from the policy."""
         return {"updates": self._updates, "mean": self._mean.copy(), "squares": self._squares.copy()}
 
     def set_state(self, state: State) -> None:
-        """Goes on from a state."""
+        """Restores a state."""
         size = len(self._mean)  # in format 1 the buffers of floats follow the parameters
         self._updates, self._mean[:], self._squares[:] = state["updates"], state["mean"][:size], state["squares"][:size]

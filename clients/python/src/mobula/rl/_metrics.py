@@ -1,4 +1,4 @@
-"""What runners tell of their episodes, and the results that are made of it."""
+"""Collects the runners' reports of their episodes, and computes the results of an iteration."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ class Outcome:
 
 @dataclass(slots=True)
 class Report:
-    """What has happened in runners since they were last asked."""
+    """The runners' activity since their last report."""
 
     steps: int = 0
     agent_steps: int = 0
@@ -115,7 +115,7 @@ class Report:
 
 
 class MetricsAggregator:
-    """Sums up reports. Returns are those of an iteration's episodes, and of earlier ones where that makes fewer than ``window``."""
+    """Aggregates reports. If an iteration has fewer than ``window`` episodes, its returns include earlier episodes."""
 
     def __init__(self, window: int, steps: int = 0, agent_steps: int = 0, episodes: int = 0, logged: MetricsLogger | None = None) -> None:
         self.steps, self.agent_steps, self.episodes = steps, agent_steps, episodes
@@ -184,7 +184,7 @@ class MetricsAggregator:
 
 
 def means(records: Iterable[Mapping[str, float]]) -> dict[str, float]:
-    """Returns the mean of each figure."""
+    """Returns the mean of each metric."""
     return {name: fmean(values) for name, values in _grouped(item for record in records for item in record.items()).items()}
 
 

@@ -1,4 +1,4 @@
-"""From the settings of an algorithm and the spaces of its environment to the settings and the blueprint of each policy."""
+"""Derives the settings and the blueprint of each policy from the algorithm's settings and the environment's spaces."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reading settings: each is honoured or refused, whichever generation of RLlib its name is from."""
+"""Validates settings under their names in any version of RLlib. Each setting is either honoured or refused."""
 
 from __future__ import annotations
 
@@ -84,13 +84,16 @@ FIXED: dict[str, tuple[object, ...]] = {
     "soft_horizon": (False,),
     "use_critic": (True,),
 }
-"""Settings of RLlib that select nothing here, with the values that describe what happens anyway. The first value is the default."""
+"""Settings of RLlib that cannot be changed, with the values that match Mobula's behaviour. The first value is the default."""
 
 
 def canonical(
     owner: str, given: Mapping[str, object], known: Collection[str], *, aliases: Mapping[str, str], fixed: Mapping[str, tuple[object, ...]]
 ) -> Settings:
-    """Returns settings under their known names; of two names for one setting the later counts. Raises ValueError for what cannot be honoured."""
+    """Returns settings under their canonical names.
+
+    If a setting is given twice, the later value wins. Raises ValueError for an unsupported setting.
+    """
     found = {}
     for written, value in given.items():
         name = aliases.get(written, written)
@@ -125,7 +128,7 @@ def attribute_or_advice(owner: object, name: str) -> object:
 
 
 def whole(name: str, value: object, least: int) -> int:
-    """Returns a count as an int: programs write 1e5, and searches draw 4000.0. Raises ValueError for anything else."""
+    """Converts a whole number such as 1e5 or 4000.0 to an int. Raises ValueError for any other value."""
     if not (isinstance(value, Integral | float) and float(value).is_integer() and int(value) >= least):
         raise ValueError(f"{name} must be a whole number of at least {least}, not {value!r}")
     return int(value)

@@ -26,7 +26,7 @@ EnvCreator: TypeAlias = Callable[[Any], Env]
 Settings: TypeAlias = dict[str, Any]
 ResultDict: TypeAlias = dict[str, Any]
 State: TypeAlias = dict[str, Any]
-"""What a checkpoint holds."""
+"""The contents of a checkpoint."""
 Schedule: TypeAlias = float | Sequence[Sequence[float]]
 """A number, or pairs of (steps sampled, number) between which it changes linearly."""
 

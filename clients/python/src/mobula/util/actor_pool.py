@@ -27,10 +27,10 @@ class ActorPool:
 
     def __init__(self, actors: Iterable[Any]) -> None:
         """Creates a pool. The actors should get work only from this pool."""
-        self._idle = list(actors)  # the last one is next: its process is the warmest
-        self._dead: Any = None  # the actor that died last of all; it stays, so that what is left has an outcome
-        self._actor_of: dict[Any, tuple[int, Any]] = {}  # ref of a call under way: its number and its actor
-        self._ref_of: dict[int, Any] = {}  # number of a call whose result was not taken: its ref
+        self._idle = list(actors)  # The most recently used actor is next, because its caches are warm.
+        self._dead: Any = None  # The last actor stays after its death, so that the remaining calls fail with its error.
+        self._actor_of: dict[Any, tuple[int, Any]] = {}  # the index and the actor of each running call, by its ref
+        self._ref_of: dict[int, Any] = {}  # the ref of each unread result, by the index of its call
         self._next_submit = 0
         self._next_return = 0
         self._waiting: deque[tuple[Callable[[Any, Any], Any], Any]] = deque()
@@ -130,7 +130,7 @@ class ActorPool:
         return mobula.get(ref)
 
     def has_free(self) -> bool:
-        """Reports whether an actor is free and nothing waits for one."""
+        """Reports whether an actor is idle and no value is queued."""
         return bool(self._idle) and not self._waiting
 
     def pop_idle(self) -> Any | None:
@@ -147,7 +147,7 @@ class ActorPool:
         self._free(actor)
 
     def _free(self, actor: Any, died: bool = False) -> None:
-        """Gives an actor that has nothing to do the next value; one that has died leaves, unless it is the last."""
+        """Gives the next value to an idle actor. A dead actor leaves the pool, unless it is the last actor."""
         if died:
             if self._idle or self._actor_of:
                 return
@@ -160,10 +160,10 @@ class ActorPool:
         while self.has_next():
             try:
                 self.get_next_unordered()
-            except Exception:  # the result of an earlier series, which nobody wants any more
+            except Exception:  # The results of an earlier series are discarded.
                 continue
 
 
 def _died(ref: Any) -> bool:
-    """Reports whether a call, whose outcome is there, has found its actor dead for good."""
+    """Reports whether a finished call has failed because its actor is permanently dead."""
     return isinstance(error_of(ref), mobula.exceptions.ActorDiedError)

@@ -18,7 +18,7 @@ from mobula._program import metrics as report
 
 __all__ = ["Counter", "Gauge", "Histogram", "snapshot"]
 
-_SERIES_MAX = 10_000  # combinations of tags of one metric: more are a mistake, such as an id as a tag
+_SERIES_MAX = 10_000  # More combinations of tags indicate a mistake, such as an id that is used as a tag.
 
 _lock = threading.Lock()
 _metrics: dict[tuple[str, tuple[Any, ...]], Metric] = {}
@@ -28,12 +28,12 @@ _metrics: dict[tuple[str, tuple[Any, ...]], Metric] = {}
 class Metric:
     """The base class of metrics. A metric has a name, tags, and one value for each combination of tag values."""
 
-    _kind = ""  # by which the node knows it
+    _kind = ""  # the kind that is reported to the node
 
     def __init__(self, name: str, description: str = "", tag_keys: Sequence[str] | None = None) -> None:
         if not isinstance(name, str) or not name:
             raise ValueError("Empty name is not allowed. Please provide a metric name.")
-        name = re.sub(r"^(?=[0-9])|[^a-zA-Z0-9_:]", "_", name)  # which is what the systems that read metrics know
+        name = re.sub(r"^(?=[0-9])|[^a-zA-Z0-9_:]", "_", name)  # Prometheus allows only these characters.
         if not isinstance(tag_keys, (tuple, list, type(None))):
             raise TypeError(f"tag_keys should be a tuple type, got: {type(tag_keys)}")
         if not all(isinstance(key, str) for key in tag_keys or ()):
@@ -41,19 +41,19 @@ class Metric:
         self._name, self._description, self._tag_keys = name, description, tuple(tag_keys or ())
         self._default_tags: dict[str, str] = {}
         self._series: dict[tuple[str, ...], Any] = {}
-        self._sums: dict[tuple[str, ...], float] = {}  # of what a histogram has observed
+        self._sums: dict[tuple[str, ...], float] = {}  # the sums of a histogram's observations
         self._instrument = self._make_instrument()
         with _lock:
             known = _metrics.pop((name, self._shape()), None)
             if known is not None:
-                self._series, self._sums = known._series, known._sums  # made twice, as by two actors in turn: it goes on
+                self._series, self._sums = known._series, known._sums  # A metric that is defined again keeps its values.
             _metrics[name, self._shape()] = self
 
     def _make_instrument(self) -> Any:
         return None
 
     def _shape(self) -> tuple[Any, ...]:
-        """Returns what two metrics of one name must share to be the same."""
+        """Returns the properties that make two metrics with the same name identical."""
         return type(self), self._tag_keys
 
     @property
@@ -72,7 +72,7 @@ class Metric:
         return self
 
     def _tags(self, tags: Mapping[str, str] | None) -> dict[str, str]:
-        """Returns the values of the metric's tags; what is given beside them is left out."""
+        """Returns the values of the metric's tags, and ignores undeclared tags."""
         full = {**self._default_tags, **_texts(tags or {})}
         missing = [key for key in self._tag_keys if key not in full]
         if missing:
@@ -170,7 +170,7 @@ class Histogram(Metric):
             return None
         try:
             return meter.create_histogram(self._name, description=self._description, explicit_bucket_boundaries_advisory=self.boundaries)
-        except TypeError:  # of a version of OpenTelemetry that has boundaries in its views only
+        except TypeError:  # Older versions of OpenTelemetry accept boundaries only in views.
             return meter.create_histogram(self._name, description=self._description)
 
     def _shape(self) -> tuple[Any, ...]:
@@ -222,6 +222,6 @@ def _numbers(values: Sequence[float]) -> list[float | str]:
 
 
 def _announce() -> None:
-    """Reports what was counted before there was a session."""
+    """Reports the values that were recorded before the session opened."""
     if _metrics:
         report.changed(_reported)

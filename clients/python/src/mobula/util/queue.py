@@ -152,7 +152,7 @@ class Queue:
 
 
 def _limit(block: bool, timeout: float | None) -> float | None:
-    """Returns how many seconds a call may wait. Raises ValueError for fewer than none."""
+    """Returns how many seconds a call may wait. Raises ValueError for a negative timeout."""
     if not block:
         return 0
     if timeout is not None and timeout < 0:
@@ -161,14 +161,15 @@ def _limit(block: bool, timeout: float | None) -> float | None:
 
 
 class _Call:
-    """A call of the queue's actor that has no effect when the caller is interrupted.
+    """A call of the queue's actor that is undone if the caller is interrupted.
 
-    What interrupts a coroutine is no Exception. What interrupts a thread may be any error, of a signal's handler, but comes while it waits.
+    A coroutine is interrupted by an error that is not an Exception. In a thread, a signal handler may raise any error,
+    so every error during the wait counts as an interruption.
     """
 
     def __init__(self, actor: Any) -> None:
         self._actor = actor
-        self._name = os.urandom(8)  # by which the actor knows it
+        self._name = os.urandom(8)  # identifies the call to the actor
         self._begun = time.monotonic()
         self._ref: Any = None
         self._waits = False
@@ -181,7 +182,7 @@ class _Call:
             return
         try:
             self._actor.give_up.remote(self._name, [self._ref])
-        except Exception:  # what matters is what interrupted the caller
+        except Exception:  # This error must not hide the caller's interruption.
             return
 
     def add(self, item: Any, limit: float | None) -> Any:
@@ -190,13 +191,13 @@ class _Call:
         return self._ref
 
     def take(self, limit: float | None) -> Any:
-        """Asks for an item, and returns the ref of its number and itself; or of None, which means to ask again, since one is there."""
+        """Requests an item, and returns a ref to its number and its value. If the ref resolves to None, the caller must ask again."""
         left = None if limit is None else max(0.0, limit - (time.monotonic() - self._begun))
         self._ref = self._actor.take.remote(self._name, left)
         return self._ref
 
     def take_many(self, count: int) -> None:
-        """Asks for so many items with their numbers."""
+        """Requests ``count`` items with their sequence numbers."""
         self._ref = self._actor.take_many.remote(count)
 
     def wait(self) -> Any:
@@ -218,10 +219,10 @@ class _QueueActor:
         self._maxsize = maxsize
         self._items: deque[_Item] = deque()
         self._last = 0
-        self._takers: OrderedDict[bytes, asyncio.Future[None]] = OrderedDict()  # who wait for an item
-        self._called: dict[bytes, asyncio.TimerHandle] = {}  # who were told to come for one
-        self._returning: set[asyncio.Task[Any] | None] = set()  # calls that put items back: others wait for them, so that the order stays
-        self._putters: OrderedDict[bytes, tuple[asyncio.Future[int], Any]] = OrderedDict()  # who wait for room, with their items
+        self._takers: OrderedDict[bytes, asyncio.Future[None]] = OrderedDict()  # readers that wait for an item
+        self._called: dict[bytes, asyncio.TimerHandle] = {}  # readers that have been notified of an item
+        self._returning: set[asyncio.Task[Any] | None] = set()  # Readers wait for these calls, which put items back in order.
+        self._putters: OrderedDict[bytes, tuple[asyncio.Future[int], Any]] = OrderedDict()  # writers that wait for room, with their items
 
     async def qsize(self) -> int:
         return len(self._items)
@@ -241,7 +242,7 @@ class _QueueActor:
         return self._last
 
     def _settle(self) -> None:
-        """Adds what there is room for, and calls as many as there are items for."""
+        """Adds the waiting items that fit, and notifies one reader for each available item."""
         while self._putters and self._has_room():
             _, (putter, item) = self._putters.popitem(last=False)
             putter.set_result(self._append(item))
@@ -267,7 +268,7 @@ class _QueueActor:
         return await _outcome(future, self._putters, name, timeout, Full)
 
     async def take(self, name: bytes, timeout: float | None) -> _Item | None:
-        """Takes an item; after a wait it returns None, for the caller to come again."""
+        """Takes an item. If it had to wait for one, it returns None instead, and the caller must ask again."""
         await self._all_back()
         called = self._called.pop(name, None)
         if called is not None:
@@ -278,7 +279,7 @@ class _QueueActor:
             raise Empty
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._takers[name] = future
-        if called is not None:  # somebody who would not wait was quicker
+        if called is not None:  # A non-blocking reader has taken the item.
             self._takers.move_to_end(name, last=False)
         await _outcome(future, self._takers, name, timeout, Empty)
         return None
@@ -289,7 +290,7 @@ class _QueueActor:
         return item
 
     async def take_many(self, count: int) -> list[_Item]:
-        """Takes so many items or none."""
+        """Takes ``count`` items. If there are fewer, it takes none and raises ``Empty``."""
         await self._all_back()
         size = len(self._items)
         if count > size:
@@ -325,16 +326,16 @@ class _QueueActor:
         self._settle()
 
     async def _all_back(self) -> None:
-        """Returns when the items are back that are on their way now: not those of calls that are given up later, this one among them."""
+        """Waits for the items that are being put back. It ignores calls that are abandoned later, which may include this call."""
         returning = [task for task in self._returning if task is not None]
         if returning:
             await asyncio.wait(returning)
 
     async def waiting(self) -> int:
-        """Returns how many wait for an item or for room."""
+        """Returns the number of waiting readers and writers."""
         return len(self._takers) + len(self._putters)
 
-    # What programs call that use the actor itself.
+    # These methods are for programs that call the actor directly.
 
     async def put(self, item: Any, timeout: float | None = None) -> None:
         await self.add(os.urandom(8), item, timeout)
@@ -364,7 +365,7 @@ class _QueueActor:
 
 
 async def _outcome(future: asyncio.Future[T], line: dict[bytes, Any], name: bytes, timeout: float | None, late: type[Exception]) -> T:
-    """Waits in a line for a future's result. Raises ``late`` after ``timeout`` seconds."""
+    """Waits for a future's result, and then removes the caller from ``line``. Raises ``late`` after ``timeout`` seconds."""
     try:
         await asyncio.wait((future,), timeout=timeout)
     finally:

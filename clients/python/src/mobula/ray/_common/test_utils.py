@@ -1,4 +1,4 @@
-"""Ray's ``ray._common.test_utils``: what tests written for Ray take from there."""
+"""Ray's ``ray._common.test_utils``, with the helpers that tests for Ray commonly use."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class SignalActor:
         self.num_waiters = 0
 
     def send(self, clear: bool = False) -> None:
-        """Lets everybody go who waits; with clear, those who come later wait again."""
+        """Wakes all waiters. With ``clear``, later callers wait again."""
         self.ready_event.set()
         if clear:
             self.ready_event.clear()
@@ -42,32 +42,32 @@ class SignalActor:
             self.num_waiters -= 1
 
     async def cur_num_waiters(self) -> int:
-        """Returns how many wait."""
+        """Returns the number of waiters."""
         return self.num_waiters
 
 
 @mobula.remote(num_cpus=0)
 class Semaphore:
-    """A counter that tasks take from and give back to."""
+    """A semaphore that tasks share."""
 
     def __init__(self, value: int = 1) -> None:
         self._sema = asyncio.Semaphore(value=value)
 
     async def acquire(self) -> None:
-        """Waits until the counter is above zero, and takes one."""
+        """Waits until the counter is above zero, and decrements it."""
         await self._sema.acquire()
 
     async def release(self) -> None:
-        """Gives one back."""
+        """Increments the counter."""
         self._sema.release()
 
     async def locked(self) -> bool:
-        """Returns whether nothing is left."""
+        """Reports whether the counter is zero."""
         return self._sema.locked()
 
 
 def _attempts(timeout: float) -> Iterator[None]:
-    """Yields until the time has passed, and once more after that, so that a process that was stalled does not give up without a look."""
+    """Yields until the timeout, and once more afterwards, so that a stalled process still checks its condition."""
     end = time.monotonic() + timeout
     while time.monotonic() < end:
         yield
@@ -117,10 +117,7 @@ async def async_wait_for_condition(
 
 
 def run_string_as_driver(driver_script: str, env: Mapping[str, str] | None = None, encode: str = "utf-8", timeout: float | None = 300) -> str:
-    """Runs a program, in which ray is Mobula too, and returns its output.
-
-    Raises CalledProcessError when it fails, TimeoutExpired after timeout seconds.
-    """
+    """Runs a Ray program on Mobula, and returns its output. Raises CalledProcessError if it fails, and TimeoutExpired after ``timeout`` seconds."""
     process = run_string_as_driver_nonblocking(driver_script, env, stderr=subprocess.STDOUT)
     try:
         output, _ = process.communicate(timeout=timeout)
@@ -137,7 +134,7 @@ def run_string_as_driver(driver_script: str, env: Mapping[str, str] | None = Non
 def run_string_as_driver_nonblocking(
     driver_script: str, env: Mapping[str, str] | None = None, stderr: int = subprocess.PIPE
 ) -> subprocess.Popen[bytes]:
-    """Starts a program, in which ray is Mobula too, and returns its process."""
+    """Starts a Ray program on Mobula, and returns its process."""
     with tempfile.NamedTemporaryFile("w", suffix=".py", delete=False) as file:
         file.write(driver_script)
     return subprocess.Popen([sys.executable, "-m", "mobula.ray", file.name], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=stderr, env=env)

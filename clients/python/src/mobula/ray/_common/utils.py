@@ -1,4 +1,4 @@
-"""Ray's ``ray._common.utils``, as far as programs use it."""
+"""The commonly used parts of Ray's ``ray._common.utils``."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _running: set[asyncio.Task[Any]] = set()
 
 
 def import_attr(full_path: str, *, reload_module: bool = False) -> Any:
-    """Returns what ``package.module.name`` or ``package.module:name`` names."""
+    """Imports the attribute ``package.module.name`` or ``package.module:name``."""
     if full_path is None:
         raise TypeError("import path cannot be None")
     module_name, _, name = full_path.replace(":", ".").rpartition(".")

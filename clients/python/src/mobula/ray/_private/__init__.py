@@ -1,4 +1,4 @@
-"""What programs commonly use of Ray's private package."""
+"""The commonly used parts of Ray's private package."""
 
 from mobula.ray import _alias
 

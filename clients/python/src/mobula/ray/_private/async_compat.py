@@ -1,4 +1,4 @@
-"""Ray's ``ray._private.async_compat``: what is asynchronous."""
+"""Ray's ``ray._private.async_compat``, which detects and creates asynchronous functions."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ def is_async_func(func: Any) -> bool:
 
 
 def has_async_methods(cls: object) -> bool:
-    """Reports whether a class has such a method: its actors run on an event loop then."""
+    """Reports whether a class has an asynchronous method, so that its actors run on an event loop."""
     return bool(inspect.getmembers(cls, predicate=is_async_func))
 
 
 def sync_to_async(func: Callable[..., Any]) -> Callable[..., Any]:
-    """Makes a coroutine function of a function; one that is asynchronous already is returned as it is."""
+    """Wraps a function in a coroutine function. An asynchronous function is returned unchanged."""
     if is_async_func(func):
         return func
 

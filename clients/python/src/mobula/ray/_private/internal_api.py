@@ -1,4 +1,4 @@
-"""Ray's ``ray._private.internal_api``: the table of what is held in memory."""
+"""Ray's ``ray._private.internal_api``, with the summary of the objects in memory."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def _tables(group_by: str, sort_by: str, units: str, most: int | None) -> str:
 
 
 def _kind(o: Any, holder: Any) -> str:
-    """Returns Ray's word for why an object lives."""
+    """Returns the reference type of an object, as Ray names it."""
     if holder is None:
         return "USED_BY_PENDING_TASK"
     return "PINNED_IN_MEMORY" if o.pins else "LOCAL_REFERENCE"

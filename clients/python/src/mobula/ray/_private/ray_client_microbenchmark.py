@@ -1,6 +1,7 @@
-"""Ray's ``ray._private.ray_client_microbenchmark``: the lines of a client that is not on the cluster.
+"""Ray's ``ray._private.ray_client_microbenchmark``, which has the benchmarks of Ray Client.
 
-A remote driver of Mobula is the same client as any other driver. To measure one, run the other lines with a remote address in RAY_ADDRESS.
+Mobula has no separate client for remote drivers. To measure one, run the other benchmarks with a remote address in
+RAY_ADDRESS.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Ray's ``ray._private.ray_constants``, as far as programs read it."""
+"""The commonly used parts of Ray's ``ray._private.ray_constants``."""
 
 import os
 

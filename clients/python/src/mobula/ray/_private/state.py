@@ -1,4 +1,4 @@
-"""Ray's ``ray._private.state``: what the node knows, in the tables that programs and tests written for Ray read."""
+"""Ray's ``ray._private.state``, which has the cluster's state in Ray's tables."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _LIMIT = 10_000  # rows of a listing, and as many actors as one node remembers
 
 
 def actors(actor_id: str | None = None, job_id: Any = None, actor_state_name: str | None = None) -> dict[str, Any]:
-    """Returns the actors by id, or one of them; of a job, or in a state, if one is given. Raises ValueError for a state that there is not."""
+    """Returns one actor, or all actors by id, optionally filtered by job and state. Raises ValueError for an unknown state."""
     from mobula.util.state import list_actors
 
     if actor_state_name is not None and actor_state_name not in _STATES:
@@ -71,7 +71,7 @@ def jobs() -> list[dict[str, Any]]:
 
 
 def node_ids() -> list[str]:
-    """Returns the resources by which nodes are named: ``node:`` and the address of each."""
+    """Returns the resource ``node:ADDRESS`` of each node."""
     return [f"node:{node['NodeManagerAddress']}" for node in nodes() if node["Alive"]]
 
 
@@ -83,7 +83,7 @@ def workers() -> dict[str, dict[str, str]]:
 
 
 def placement_group_table(placement_group_id: mobula.PlacementGroupID | None = None) -> dict[str, Any]:
-    """Returns what is known of the placement group of that id, or of all by their ids."""
+    """Returns the record of one placement group, or all records by id."""
     from mobula.util.placement_group import PlacementGroup
     from mobula.util.placement_group import placement_group_table as table
 
@@ -91,7 +91,7 @@ def placement_group_table(placement_group_id: mobula.PlacementGroupID | None = N
 
 
 class GlobalState:
-    """The same as methods, under the names that they have in Ray."""
+    """Offers this module's functions as methods, under Ray's names."""
 
     actor_table = staticmethod(actors)
     available_resources = staticmethod(available_resources)

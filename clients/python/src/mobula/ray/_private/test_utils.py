@@ -1,4 +1,4 @@
-"""Ray's ``ray._private.test_utils``: what tests written for Ray take from there."""
+"""Ray's ``ray._private.test_utils``, with the helpers that tests for Ray commonly use."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def same_elements(elems_a: Sequence[Any], elems_b: Sequence[Any]) -> bool:
 def run_string_as_driver_stdout_stderr(
     driver_script: str, env: Mapping[str, str] | None = None, encode: str = "utf-8", timeout: float | None = 300
 ) -> tuple[str, str]:
-    """Runs a program, in which ray is Mobula too, and returns what it wrote. Raises CalledProcessError when it fails."""
+    """Runs a Ray program on Mobula, and returns its output. Raises CalledProcessError if it fails."""
     process = run_string_as_driver_nonblocking(driver_script, env)
     try:
         out, err = (text.decode(encode) for text in process.communicate(timeout=timeout))
@@ -103,7 +103,7 @@ def wait_until_succeeded_without_exception(
     retry_interval_ms: int = 100,
     raise_last_ex: bool = False,
 ) -> bool:
-    """Calls the function until it raises none of the exceptions, and reports whether it came to that within timeout_ms."""
+    """Calls the function until it raises none of the exceptions, and reports whether it succeeded within ``timeout_ms``."""
     end = time.monotonic() + timeout_ms / 1000
     while True:
         try:
@@ -118,7 +118,7 @@ def wait_until_succeeded_without_exception(
 
 
 def wait_for_num_actors(num_actors: int, state: str | None = None, timeout: float = 10) -> None:
-    """Waits until there are so many actors, in a state if one is given. Raises RuntimeError after timeout seconds."""
+    """Waits for a number of actors, optionally in one state. Raises RuntimeError after ``timeout`` seconds."""
     from mobula.util.state import list_actors
 
     def there() -> bool:
@@ -128,7 +128,7 @@ def wait_for_num_actors(num_actors: int, state: str | None = None, timeout: floa
 
 
 def kill_actor_and_wait_for_failure(actor: Any, timeout: float = 10, retry_interval_ms: float = 100) -> None:
-    """Kills an actor, which may start again, and waits until its process has ended."""
+    """Kills an actor without preventing its restart, and waits until its process has exited."""
     pid = mobula.get(actor.__ray_call__.remote(_pid))
     mobula.kill(actor, no_restart=False)
     wait_for_pid_to_exit(pid, timeout)

@@ -1,4 +1,4 @@
-"""Ray's ``ray._private.utils``, as far as programs use it."""
+"""The commonly used parts of Ray's ``ray._private.utils``."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ __all__ = ["binary_to_hex", "get_num_cpus", "get_or_create_event_loop", "get_sys
 
 
 def hex_to_binary(hex_identifier: str) -> bytes:
-    """Returns the bytes that the hexadecimal digits name."""
+    """Decodes a hexadecimal string."""
     return bytes.fromhex(hex_identifier)
 
 
@@ -27,17 +27,17 @@ def get_num_cpus(*_: Any, truncate: bool = True, **__: Any) -> Any:
 
 
 def get_system_memory(*_: Any, **__: Any) -> int:
-    """Returns the memory of this machine, or what its container may use of it, in bytes."""
+    """Returns the memory of this machine or the limit of its container, in bytes."""
     return Machine().memory().total
 
 
 def get_used_memory() -> int:
-    """Returns how much of that memory is in use, without what the system can take back from its caches, in bytes."""
+    """Returns the memory in use in bytes, without reclaimable caches."""
     return Machine().memory().used
 
 
 def get_or_create_event_loop() -> asyncio.AbstractEventLoop:
-    """Returns the event loop that runs; a new one, set as this thread's, when none does."""
+    """Returns the running event loop. If there is none, it creates one for this thread."""
     try:
         return asyncio.get_running_loop()
     except RuntimeError:

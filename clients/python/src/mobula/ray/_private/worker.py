@@ -1,4 +1,4 @@
-"""Ray's ``ray._private.worker``: the functions of its top level, and ``global_worker`` as far as programs ask it."""
+"""Ray's ``ray._private.worker``, with its top-level functions and the commonly used parts of ``global_worker``."""
 
 from __future__ import annotations
 

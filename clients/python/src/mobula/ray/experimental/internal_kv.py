@@ -66,7 +66,7 @@ def _internal_kv_list(prefix: str | bytes, *, namespace: str | bytes | None = No
 
 
 def _ask(op: Any, key: str | bytes, namespace: str | bytes | None, value: bytes = b"") -> list[Any]:
-    """Returns the entries of the answer; none where a key that had to be absent is there, or the other way round."""
+    """Returns the entries of the reply. There are none if the key unexpectedly exists or is missing."""
     request = session_pb2.KeyValue(op=op, namespace=_NAMESPACE + _text(namespace or b""), key=_text(key), value=value)
     try:
         return list(ask(key_value=request, timeout=usual_timeout(_TIMEOUT_S), refused=_refused).entries)
@@ -80,7 +80,7 @@ def _refused(e: value_pb2.ErrorValue) -> BaseException:
 
 
 def _text(name: str | bytes) -> str:
-    """Returns a key as the node has it, which is text: one character for each byte, so that prefixes stay prefixes."""
+    """Converts a key to the node's text form. Each byte becomes one character, which preserves prefixes."""
     assert isinstance(name, (str, bytes)), f"a key must be text or bytes, not {type(name)}"
     return (name.encode() if isinstance(name, str) else name).decode("latin-1")
 

@@ -1,4 +1,4 @@
-"""What programs start from: the ``DEFAULT_CONFIG`` of each algorithm, and two environments with several agents."""
+"""The ``DEFAULT_CONFIG`` of each algorithm, and two example environments with several agents."""
 
 from mobula import rl
 from mobula.rl._settings import ALIASES

@@ -1,4 +1,4 @@
-"""Small things that programs import from RLlib beside its algorithms."""
+"""The small classes and functions that programs import from RLlib."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ FLOAT_MIN, FLOAT_MAX = -3.4e38, 3.4e38
 
 
 class Columns:
-    """The keys of what a network takes and returns."""
+    """The keys of a network's inputs and outputs."""
 
     OBS = "obs"
     ACTIONS = "actions"
@@ -27,7 +27,7 @@ class Columns:
 
 
 class SampleBatch(dict[str, Any], Columns):
-    """Arrays by those keys."""
+    """A batch of arrays, by column name."""
 
 
 class ValueFunctionAPI:
@@ -35,13 +35,13 @@ class ValueFunctionAPI:
 
 
 class ModelCatalog:
-    """Names the user's networks."""
+    """Registers custom networks by name."""
 
     register_custom_model = staticmethod(register_model)
 
 
 def override(parent_cls: type) -> Callable[[F], F]:
-    """Tells readers which class a method is from."""
+    """Marks a method as an override, for documentation only."""
     return lambda method: method
 
 
@@ -53,7 +53,7 @@ def try_import_torch(error: bool = False) -> tuple[ModuleType | None, ModuleType
 
 
 def convert_to_numpy(x: Any) -> Any:
-    """Makes arrays of tensors, also within dicts, lists and tuples."""
+    """Converts tensors to arrays, also within dicts, lists and tuples."""
     if isinstance(x, dict):
         return {key: convert_to_numpy(value) for key, value in x.items()}
     if type(x) in (list, tuple):

@@ -34,7 +34,7 @@ _lookup = _alias.attributes(__name__, "mobula.util", _SUBMODULES, _ELSEWHERE)
 
 
 class _Util(ModuleType):
-    """The package itself: the name placement_group is the function of the module of that name, as in Ray, however it is imported."""
+    """The class of this package. As in Ray, its attribute ``placement_group`` is always the function, and never the module."""
 
     def __getattr__(self, name: str) -> object:
         if name == "__all__":

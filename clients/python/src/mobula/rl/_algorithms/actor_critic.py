@@ -1,4 +1,4 @@
-"""What PPO and A3C share: how much better than expected each step turned out (Schulman et al., 2016)."""
+"""Generalized advantage estimation (Schulman et al., 2016), which PPO and A3C share."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ class ActorCriticConfig(AlgorithmConfig):
 
 @dataclass(slots=True)
 class Steps:
-    """Steps to learn from, one in each row."""
+    """A training batch, with one step in each row."""
 
     observations: Array
     actions: Array
     outputs: Array
     advantages: Array
     targets: Array
-    """What the values should have been."""
+    """The targets of the value function."""
 
     def __len__(self) -> int:
         return len(self.actions)

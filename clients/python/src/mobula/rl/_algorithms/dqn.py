@@ -99,16 +99,16 @@ def _replay(config: DQNConfig) -> Replay:
 
 
 class DQNLearner(Learner[DQNConfig]):
-    """Improves one policy."""
+    """Trains one policy."""
 
     def __init__(self, policy: Policy, config: DQNConfig) -> None:
         super().__init__(policy, config)
         self.replay = _replay(config)
         self.target = Policy(policy.blueprint, on_gpu=config.num_gpus > 0)
         self.target.adopt(policy.snapshot())
-        self._target_at = 0  # the steps played when the target last moved
+        self._target_at = 0  # the step count at the last update of the target network
         self._owed = 0.0  # updates
-        self._warm_up = config.num_steps_sampled_before_learning_starts  # steps still to play before the first
+        self._warm_up = config.num_steps_sampled_before_learning_starts  # the steps to sample before the first update
         self._epsilon = _epsilon(config)
         policy.noise = scheduled(self._epsilon, 0)
 
@@ -118,7 +118,7 @@ class DQNLearner(Learner[DQNConfig]):
         self.policy.noise = scheduled(self._epsilon, sampled)
 
     def learn(self, trajectories: list[Trajectory], played: int, sampled: int) -> None:
-        """Remembers the trajectories of ``played`` steps, which make ``sampled`` in all, and does the updates that are due."""
+        """Stores the trajectories of ``played`` new steps, and runs the updates that are due. ``sampled`` is the total number of steps."""
         config, policy = self.config, self.policy
         for trajectory in trajectories:
             transitions = Transitions.of(trajectory, config.gamma, config.n_step)
@@ -150,7 +150,7 @@ class DQNLearner(Learner[DQNConfig]):
         target.set_buffers(buffers)
 
     def gradient(self, batch: Transitions, weights: Array) -> tuple[Array, dict[str, float], Array]:
-        """Returns the gradient of the loss, its figures, and the error of each transition."""
+        """Returns the gradient of the loss, its metrics, and the TD error of each transition."""
         rows = np.arange(len(weights))
         later, _ = self.target.forward(batch.later)
         best = (self.policy.forward(batch.later)[0] if self.config.double_q else later).argmax(1)

@@ -1,7 +1,9 @@
-"""Evolution Strategies (Salimans et al., 2017): play with randomly changed weights, and move towards the changes that did well.
+"""Evolution Strategies (Salimans et al., 2017), which evaluates random perturbations of the weights and moves towards the best.
 
-A change is a stretch of one table of noise, which each node has once in shared memory, so it is named by its offset alone. An iteration
-goes through a tree of runners twice: offsets go down and returns come up, then ranks go down and the sum of the weighted changes comes up.
+A perturbation is a slice of a noise table that each node keeps in shared memory, so its offset identifies it. An
+iteration passes through a tree of runners twice. The first pass sends offsets and collects returns. The second pass
+sends ranks and collects the weighted sum of the perturbations.
+
 The algorithm draws all offsets and seeds, so the number of runners changes the result only by rounding.
 """
 
@@ -67,7 +69,7 @@ class ESConfig(AlgorithmConfig):
 
 
 class _Table(NamedTuple):
-    """The noise: in the object store, unless this process plays alone."""
+    """The noise table. It is in the object store, unless only this process samples."""
 
     source: mobula.ObjectRef[Array] | Array
 
@@ -79,10 +81,10 @@ class _Table(NamedTuple):
 
 @dataclass(slots=True)
 class _Rollouts:
-    """What runners have found."""
+    """The results of the runners' episodes."""
 
     returns: list[tuple[float, float]] = field(default_factory=list)
-    """For each change: with it added, and with it subtracted."""
+    """The returns for each perturbation, when it is added and when it is subtracted."""
     moments: Moments = field(default_factory=Moments)
     report: Report = field(default_factory=Report)
 
@@ -96,7 +98,7 @@ class _Rollouts:
         return whole
 
     def play(self, runner: EnvRunner, policy: Policy, seed: int, *, reported: bool) -> float:
-        """Returns the mean return of an episode in each environment. Equal seeds bring equal luck."""
+        """Returns the mean return of one episode in each environment. Equal seeds give equal random numbers."""
         policy.rng = np.random.default_rng(seed)
         runner.seed(policy.rng)
         if runner.worker_index or runner.config.seed is not None:  # else the global generators are the program's own
@@ -110,7 +112,7 @@ class _Rollouts:
 
 
 def _try_changes(table: _Table, stdev: float, runner: EnvRunner, share: tuple[Array, Array]) -> _Rollouts:
-    """Plays with the changes at some offsets, each of which is also the seed of its episodes, and without change for some more seeds."""
+    """Evaluates the perturbations at the offsets, which also seed their episodes. It evaluates the unperturbed weights with the other seeds."""
     (policy,), (offsets, seeds) = runner.policies.values(), share
     noise, weights, rollouts = table.read(runner), policy.network.weights, _Rollouts()
     center, rng = weights.copy(), policy.rng

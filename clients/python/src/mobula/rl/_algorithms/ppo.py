@@ -1,4 +1,4 @@
-"""Proximal Policy Optimization (Schulman et al., 2017): all runners play a batch, then the learner goes over it several times."""
+"""Proximal Policy Optimization (Schulman et al., 2017). The runners sample a batch, and the learner trains on it for several epochs."""
 
 from __future__ import annotations
 
@@ -51,14 +51,14 @@ class PPOConfig(ActorCriticConfig):
 
 
 class PPOLearner(Learner[PPOConfig]):
-    """Improves one policy."""
+    """Trains one policy."""
 
     def __init__(self, policy: Policy, config: PPOConfig) -> None:
         super().__init__(policy, config)
         self._kl_factor = 1.0
 
     def learn(self, trajectories: Sequence[Trajectory], sampled: int) -> None:
-        """Learns from a batch, when so many steps have been sampled in all."""
+        """Trains on a batch, given the total number of sampled steps."""
         config = self.config
         steps = assess(trajectories, self.policy, config.gamma, config.lambda_ if config.use_gae else 1.0)
         explained = max(-1.0, float(1 - steps.advantages.var() / (steps.targets.var() + 1e-8)))
@@ -74,7 +74,8 @@ class PPOLearner(Learner[PPOConfig]):
         if config.use_kl_loss and config.kl_coeff:
             kl = np.mean([figures["kl"] for figures in self.figures[-minibatches:]])
             self._kl_factor *= 1.5 if kl > 2 * config.kl_target else 0.5 if kl < config.kl_target / 2 else 1.0
-        self.policy.moments += self.policy.measure([steps.observations])  # only now, or the outputs that played would not be comparable
+        # An earlier update would make the outputs incomparable with the sampled ones.
+        self.policy.moments += self.policy.measure([steps.observations])
 
     def gradient(self, steps: Steps, entropy_coeff: float) -> tuple[Array, dict[str, float]]:
         """Returns the gradient of the loss, and its parts."""

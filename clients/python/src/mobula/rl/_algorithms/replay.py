@@ -1,4 +1,4 @@
-"""A memory of transitions, which are drawn by how much there was to learn from them (Schaul et al., 2016)."""
+"""A prioritized replay buffer (Schaul et al., 2016)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from mobula.rl._types import Array, State
 
 
 class Transitions(NamedTuple):
-    """In each row: the worth of an action is its reward plus the discounted worth of a later observation."""
+    """One transition in each row. The target of an action is its reward plus the discounted value of a later observation."""
 
     observations: Array
     actions: Array
@@ -39,7 +39,7 @@ class Replay:
         self._columns: list[Array] = []
         self._added = 0
         self._highest = 1.0
-        # A square with the sums of its rows: a draw takes a few operations on vectors, where a binary tree takes some for each level.
+        # The priorities form a square matrix with row sums. Sampling then needs fewer vector operations than with a sum tree.
         self._side = math.isqrt(capacity - 1) + 1
         self._priorities, self._sums = np.zeros((self._side, self._side)), np.zeros(self._side)
 
@@ -47,7 +47,7 @@ class Replay:
         return min(self._added, self._capacity)
 
     def add(self, transitions: Transitions) -> Array:
-        """Stores transitions over the oldest, with the highest priority so far, and returns their places."""
+        """Overwrites the oldest transitions, gives the new ones the highest priority so far, and returns their indices."""
         if not self._columns:
             self._columns = [np.zeros((self._capacity, *column.shape[1:]), column.dtype) for column in transitions]
         places: Array = (self._added + np.arange(min(len(transitions.actions), self._capacity))) % self._capacity
@@ -58,7 +58,7 @@ class Replay:
         return places
 
     def sample(self, count: int, rng: np.random.Generator) -> tuple[Transitions, Array, Array]:
-        """Returns transitions, their places, and weights that make up for how much likelier they were than others."""
+        """Returns sampled transitions, their indices, and their importance weights."""
         rows = _draw(self._sums[None], count, rng)
         places = rows * self._side + _draw(self._priorities[rows], count, rng)
         weights: Array = self._priorities.take(places) ** -self._beta

@@ -1,4 +1,4 @@
-"""All that a process needs to make a policy, and the choice between NumPy and torch for its network."""
+"""Describes a policy so that any process can build it, and chooses between NumPy and torch for its network."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from mobula.rl._models.observations import has_large_integers, one_hot_columns
 from mobula.rl._types import Array, Settings, Space
 
 Kind: TypeAlias = Literal["actor_critic", "q", "dueling_q", "direct"]
-"""What the outputs are: a distribution to draw from (PPO, A3C), the worth of each action (DQN), or the action itself (ES)."""
+"""The meaning of the outputs: an action distribution (PPO, A3C), Q-values (DQN), or the action itself (ES)."""
 InputForm: TypeAlias = Literal["raw", "one_hot", "flat"]
 """How a network gets an observation: as the environment gave it, in that structure but with one-hot discrete parts, or as one vector."""
 
@@ -42,7 +42,7 @@ class Blueprint:
     action_mask_key: str = "action_mask"
 
     def build(self, outputs: int, rng: np.random.Generator, on_gpu: bool) -> tuple[Blueprint, Network]:
-        """Returns a new network with so many outputs, and the blueprint with the ``input_form`` that this network uses."""
+        """Returns a new network with the given number of outputs, and the blueprint with the ``input_form`` that this network uses."""
         if self.model_class is None:
             return self, self._built_in_network(outputs, rng, on_gpu)
         if not hasattr(self.model_class, "_mobula_make"):

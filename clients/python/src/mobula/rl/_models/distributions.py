@@ -21,7 +21,7 @@ _LOG_STD_MAX = 15.0  # the ratio of two variances, e^60 at most, then fits a flo
 
 
 class Term(NamedTuple):
-    """A number for each row, and its gradient by that row of inputs."""
+    """A number for each row, and its gradient with respect to that row's inputs."""
 
     value: Array
     gradient: Array
@@ -85,7 +85,7 @@ def _log_softmax(logits: Array) -> Array:
 
 
 class _Categorical:
-    """One of several choices. The inputs are logits."""
+    """A categorical distribution. The inputs are logits."""
 
     def __init__(self, choices: int, start: int, number_type: Callable[[int], Action] = int) -> None:
         self.input_size, self.action_size, self._start, self._number_type = choices, 1, start, number_type
@@ -116,7 +116,7 @@ class _Categorical:
 
 
 class _Gaussian:
-    """Independent normal numbers. The inputs are their means, then the logarithms of their deviations."""
+    """A diagonal Gaussian distribution. The inputs are the means, followed by the logarithms of the standard deviations."""
 
     def __init__(self, space: Space, normalize: bool, clip: bool) -> None:
         self.action_size = math.prod(space.shape)
@@ -161,7 +161,7 @@ class _Gaussian:
 
 
 class _Product:
-    """Independent parts, whose inputs and actions stand side by side."""
+    """A product of independent distributions, whose inputs and actions are concatenated."""
 
     def __init__(self, distributions: Iterable[Distribution], assemble: Callable[[list[Action]], Action]) -> None:
         parts = list(distributions)

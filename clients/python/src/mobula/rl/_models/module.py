@@ -1,4 +1,4 @@
-"""A policy as programs for today's RLlib call it: batches of tensors in and out."""
+"""Gives a policy the interface of RLlib's RLModule, which takes and returns batches of tensors."""
 
 from __future__ import annotations
 

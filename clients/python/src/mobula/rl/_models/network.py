@@ -1,4 +1,4 @@
-"""What a policy needs of a network, and the layers of the built-in one."""
+"""The interface of a policy's network, and the layers of the built-in network."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Network(Protocol):
 
     @property
     def weights(self) -> Array:
-        """All parameters, as one vector of float32. Whoever changes it in place changes the network."""
+        """All parameters, as one vector of float32. Changing it in place changes the network."""
         ...
 
     def frozen(self) -> list[slice]:
@@ -64,7 +64,7 @@ class Network(Protocol):
         ...
 
     def backward(self, by_outputs: Array, by_values: Array) -> Array:
-        """Turns the gradient of a loss by the last results of ``forward`` into that by the weights. It is valid until the next call."""
+        """Backpropagates a loss's gradient from the last results of ``forward`` to the weights. The result is valid until the next call."""
         ...
 
     def as_torch(self) -> nn.Module:
@@ -80,13 +80,13 @@ def views(vector: Array, shapes: Mapping[str, tuple[int, ...]]) -> dict[str, Arr
 
 @dataclass(frozen=True, slots=True)
 class Layer:
-    """A dense layer, or with a kernel a convolution."""
+    """A dense layer, or a convolution if it has a kernel."""
 
     inputs: int
     outputs: int
     activation: str = "linear"
     gain: float = 1.0
-    """The length of each unit's vector of weights at the start."""
+    """The initial norm of each unit's weights."""
     kernel: tuple[int, ...] = ()
     stride: tuple[int, ...] = ()
 
@@ -98,7 +98,7 @@ class Layout:
         self.image: tuple[int, ...] | None = None
         """Height, width and channels, if the first layers are convolutions."""
         self.free_outputs = outputs // 2 if model["free_log_std"] else 0
-        """The number of last outputs that are weights themselves."""
+        """The number of trailing outputs that are free parameters."""
         has_channels = isinstance(space, spaces.Box) and len(space.shape) == 3
         if has_channels and (model["conv_filters"] or min(space.shape[:2]) >= _IMAGE_SIDE_MIN):
             self.image = space.shape

@@ -14,7 +14,7 @@ _FLOAT32_EXACT_MAX = 1 << 24
 
 
 class Encoder:
-    """Makes a vector of an observation: boxes are flattened, discrete values are one-hot, and parts follow one another."""
+    """Encodes an observation as a vector. Boxes are flattened, discrete values become one-hot, and the parts are concatenated."""
 
     def __init__(self, space: Space, dtype: type = np.float32) -> None:
         if not isinstance(space, spaces.Space) or not space.is_np_flattenable:
@@ -25,7 +25,7 @@ class Encoder:
         self._dtype = np.uint8 if space.dtype == np.uint8 else dtype  # pixels stay small until a network reads them
 
     def encode(self, observation: Observation) -> Array:
-        """Returns a new vector, since an environment may use its array again. Raises ValueError for what does not fit the space."""
+        """Returns a new vector, because an environment may reuse its array. Raises ValueError if the observation does not fit the space."""
         try:
             return np.array(observation if self._is_box else spaces.flatten(self.space, observation), self._dtype).reshape(self.size)
         except (ValueError, TypeError, LookupError) as e:
@@ -65,7 +65,7 @@ def one_hot_columns(space: Space) -> Array:
 
 @dataclass(frozen=True, slots=True)
 class Moments:
-    """The mean and the variance of vectors. Those of two sets add up to those of their union."""
+    """The mean and the variance of a set of vectors. Adding two instances gives the moments of the combined set."""
 
     count: int = 0
     mean: Array | float = 0.0

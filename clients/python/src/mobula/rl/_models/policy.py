@@ -29,7 +29,7 @@ _FORBIDDEN = np.float32(-1e9)
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """What changes in a policy as it learns."""
+    """The state of a policy that training changes."""
 
     weights: Array
     buffers: dict[str, Array]
@@ -51,9 +51,9 @@ class Policy:
         # These columns are turned back into integers for the network, so the filter must leave them unchanged.
         self._unfiltered = one_hot_columns(self.observation_space) if self.blueprint.input_form == "raw" else None
         self.moments = Moments()
-        """Of the observations so far, if they are filtered."""
+        """The moments of the observations so far, if the policy has a filter."""
         self.noise = 0.0
-        """How much it explores: for DQN the share of random actions, for ES the deviation of continuous ones."""
+        """The amount of exploration. For DQN it is the fraction of random actions, and for ES the standard deviation of continuous actions."""
         maskable = isinstance(self.observation_space, spaces.Dict) and isinstance(self.action_space, spaces.Discrete | spaces.MultiDiscrete)
         self._mask = columns(self.observation_space).get(blueprint.action_mask_key) if maskable else None
         if self._mask and self._mask.stop - self._mask.start != self.distribution.input_size:

@@ -25,7 +25,7 @@ class _Wrapped:
 
 
 class TorchCategorical(_Wrapped):
-    """Over a Discrete space."""
+    """The distribution for a Discrete space."""
 
     @classmethod
     def from_logits(cls, logits: Tensor) -> Self:
@@ -34,7 +34,7 @@ class TorchCategorical(_Wrapped):
 
 
 class TorchDiagGaussian(_Wrapped):
-    """Over a Box, before actions are stretched to its bounds."""
+    """The distribution for a Box, before actions are scaled to its bounds."""
 
     @classmethod
     def from_logits(cls, logits: Tensor) -> Self:

@@ -41,7 +41,7 @@ class TorchNetwork:
         self._places = [slice(*ends) for ends in itertools.pairwise(itertools.accumulate(map(torch.numel, self._tensors), initial=0))]
         nn.utils.vector_to_parameters(self._vector, self._tensors)
         self._addresses = [tensor.data_ptr() for tensor in self._tensors]
-        self._host = self._vector.cpu()  # without a GPU the same tensor, and copies between the two do nothing
+        self._host = self._vector.cpu()  # Without a GPU, both are the same tensor, and copies between them do nothing.
         self._weights: Array = self._host.numpy()
 
     @property
@@ -115,7 +115,7 @@ class TorchNetwork:
 
 
 class BuiltIn(nn.Module):
-    """The network of a Layout. Its weights are in the order of DenseNetwork's, so that one can learn and the other play."""
+    """The network of a Layout. Its weights have the same order as in DenseNetwork, so learners and runners may use different classes."""
 
     def __init__(self, layout: Layout, rng: np.random.Generator, scale: float = 1.0) -> None:
         super().__init__()

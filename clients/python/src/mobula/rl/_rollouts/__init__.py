@@ -1,1 +1,1 @@
-"""Playing episodes: environments, the runner that steps them, and the group of runners in actors."""
+"""Sampling of episodes: environments, the runner that steps them, and the group of runners in actors."""

@@ -1,7 +1,7 @@
 """A runner in an actor.
 
-Every call brings the function to run and the weights to run it with. An actor therefore holds nothing that a training would miss, and when
-its process or its node is lost the runtime makes it anew and repeats the call.
+Every call includes the function to run and the current weights, so the actor has no state that training depends on. If
+its process or its node is lost, the runtime restarts the actor and retries the call.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Update(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TreeCall(Generic[S, T]):
-    """A call of many runners, of which each passes it on to a few others and combines their results with its own."""
+    """A call of a tree of runners. Each runner forwards the call to its children, and combines their results with its own."""
 
     work: Callable[[EnvRunner, S], T]
     combine: Callable[[list[T]], T]

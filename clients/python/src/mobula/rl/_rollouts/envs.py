@@ -1,4 +1,4 @@
-"""Finding and making the user's environments."""
+"""Looks up and creates the user's environments."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def creator_of(env: object) -> EnvCreator:
 
     def make(context: EnvContext) -> object:
         try:
-            return gymnasium.make(spec or env, **context)  # the spec goes along, for ids that only this process has registered
+            return gymnasium.make(spec or env, **context)  # The spec is sent too, because other processes may not have registered the id.
         except (gymnasium.error.UnregisteredEnv, gymnasium.error.DeprecatedEnv) as e:
             raise ValueError(f"the environment {env!r} was not given to register_env, and Gymnasium says: {e}") from None
 

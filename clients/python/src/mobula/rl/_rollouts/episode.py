@@ -21,7 +21,7 @@ class Episode:
         self.length = 0
         self.is_terminated = self.is_truncated = False
         self.custom_data: Settings = {}
-        """For callbacks to keep what they like."""
+        """Storage for the callbacks' own data."""
         self.user_data = self.custom_data
         self.custom_metrics: dict[str, float] = {}
         """Numbers whose mean, minimum and maximum over episodes appear in the result."""
@@ -30,7 +30,7 @@ class Episode:
         self.returns: dict[AgentID, float] = defaultdict(float)
         self.policies: dict[AgentID, PolicyID] = {}
         self.tracks: dict[AgentID, Track] = {}
-        """Of the agents that have begun and not ended."""
+        """The unfinished trajectories of the active agents."""
         self._history: dict[str, dict[AgentID, list[Any]]] = defaultdict(dict)
 
     def __len__(self) -> int:

@@ -37,7 +37,7 @@ _GENERATORS_S = 30.0
 
 
 def runner_resources(config: AlgorithmConfig) -> dict[str, float]:
-    """Returns what one runner holds."""
+    """Returns the resources of one runner."""
     return {"CPU": config.num_cpus_per_env_runner, "GPU": config.num_gpus_per_env_runner, **config.custom_resources_per_env_runner}
 
 
@@ -186,7 +186,8 @@ class EnvRunnerGroup:
             max_task_retries=min(restarts, _RETRIES),
         )
         blueprints = {name: policy.blueprint for name, policy in self._policies.items()}
-        seeds = copy.deepcopy(self._rng).integers(1 << 63, size=self.size).tolist()  # what the algorithm draws does not depend on their number
+        # The algorithm's random numbers must not depend on the number of runners.
+        seeds = copy.deepcopy(self._rng).integers(1 << 63, size=self.size).tolist()
         self._actors = [actors.remote(config, self._creator, blueprints, index, seed) for index, seed in enumerate(seeds, start=1)]
         patience = config.env_runner_health_probe_timeout_s
         _, late = mobula.wait([actor.ready.remote() for actor in self._actors], num_returns=self.size, timeout=patience)
@@ -219,7 +220,7 @@ class EnvRunnerGroup:
         actors, self._actors = self._actors, []
         self.abandon()
         if actors and mobula.is_initialized():
-            with contextlib.suppress(RayError):  # they were of an earlier session, and have ended with it
+            with contextlib.suppress(RayError):  # The actors have stopped with an earlier session.
                 mobula.wait([actor.close.remote() for actor in actors], num_returns=len(actors), timeout=grace_s)
                 for actor in actors:
                     mobula.kill(actor)

@@ -1,4 +1,4 @@
-"""A runner plays episodes in its environments, with one call of each network for a step in all of them."""
+"""A runner samples episodes. For each step, it calls each network once for all its environments."""
 
 from __future__ import annotations
 
@@ -26,16 +26,16 @@ from mobula.rl._types import DEFAULT_POLICY_ID, AgentID, Array, Env, EnvCreator,
 T = TypeVar("T")
 
 EPISODE_STEPS_MAX = 1_000_000
-"""Without a horizon, an episode whose end is waited for counts as endless after so many steps."""
+"""Without a horizon, an episode that must finish counts as endless after this many steps."""
 FAILURES_MAX = 100
-"""How often environments are made anew without any episode coming to its end."""
+"""The limit on consecutive restarts of environments without a finished episode."""
 
 _logger = logging.getLogger("mobula.rl")
 
 
 @dataclass(frozen=True, slots=True)
 class Rollout:
-    """What a runner has played."""
+    """The data that a runner has sampled."""
 
     trajectories: list[Trajectory]
     report: Report
@@ -56,7 +56,7 @@ class EnvRunner:
         self._hooks = Hooks(config.callbacks_class, config.callback_functions)
         self._remembers = any(f"on_episode_{event}" in self._hooks for event in ("start", "step", "end"))
         self._read_mapping()
-        self._episodes: dict[int, Episode] = {}  # those under way, by environment
+        self._episodes: dict[int, Episode] = {}  # the unfinished episodes, by environment
         self._played = Rollout([], Report())
         self._failures = 0
         self._rng = rng
@@ -146,7 +146,7 @@ class EnvRunner:
                     self._begin(index)
             for index, actions in self._decide(indices).items():
                 self._advance(index, actions)
-        except BaseException:  # also Ctrl-C: episodes with half a step cannot go on
+        except BaseException:  # This includes Ctrl-C, because an episode cannot continue after a partial step.
             self.forget()
             raise
 

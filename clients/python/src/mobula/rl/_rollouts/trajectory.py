@@ -11,23 +11,23 @@ from mobula.rl._types import Array, PolicyID
 
 @dataclass(frozen=True, slots=True)
 class Trajectory:
-    """Consecutive steps of an agent in an episode. There is one more observation than steps: that after the last."""
+    """Consecutive steps of an agent in an episode. The observations include the one after the last step."""
 
     policy: PolicyID
     observations: Array
     actions: Array
     outputs: Array
-    """What the network gave when it chose the actions."""
+    """The network's outputs from which the actions were chosen."""
     rewards: Array
     ended: bool
     """Whether the agent takes no more steps."""
     terminated: bool
-    """Whether no more reward could have come; else the last observation still has a value."""
+    """Whether the agent has reached a terminal state. Otherwise the last observation still has a value."""
 
 
 @dataclass(slots=True)
 class Track:
-    """A trajectory under way. A step is complete when the agent has its next observation; rewards until then belong to it."""
+    """An unfinished trajectory. A step is complete when the agent has its next observation, and includes all rewards until then."""
 
     policy: PolicyID
     observations: list[Array] = field(default_factory=list)
@@ -47,7 +47,7 @@ class Track:
         self.rewards.append(0.0)
 
     def cut(self, overlap: int) -> list[Trajectory]:
-        """Takes out the complete steps, if there are more than ``overlap``. So many of the last also stay, to begin the next trajectory."""
+        """Removes and returns the complete steps, if there are more than ``overlap``. The last ``overlap`` steps also begin the next trajectory."""
         leaving = len(self.observations) - 1 - overlap
         if leaving <= 0:
             return []

@@ -1,4 +1,4 @@
-"""The environments of one runner, behind one interface: that of several agents."""
+"""Gives all environments of a runner the multi-agent interface."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class VectorEnv:
 
     @property
     def unwrapped(self) -> VectorEnv:
-        """Itself."""
+        """The same object, because it has no wrapper."""
         return self
 
     def get_sub_environments(self) -> list[Env]:
@@ -84,7 +84,7 @@ class VectorEnv:
         return True
 
     def replace(self, index: int) -> None:
-        """Makes an environment anew."""
+        """Replaces an environment with a new instance."""
         with contextlib.suppress(Exception):  # it has failed already
             self.envs[index].close()
         self.envs[index] = self._make(index)

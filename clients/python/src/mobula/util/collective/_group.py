@@ -1,8 +1,7 @@
-"""How the ranks of a group reach each other.
+"""Communication between the ranks of a group.
 
-Every operation is made of one primitive, an exchange: each rank offers an array to the group's hub, an actor, and names the ranks whose
-offers it wants. A large array is put into the object store, so the hub sees only its ref, and the bytes go from rank to rank through
-shared memory or from node to node.
+Every operation consists of exchanges. In an exchange, each rank offers an array to an actor, the group's hub, and names
+the ranks whose arrays it needs. A large array is put into the object store, so the hub sees only its ref.
 """
 
 from __future__ import annotations
@@ -17,12 +16,12 @@ INLINE_BYTES = 32 << 10
 
 
 def form(array: Any) -> str:
-    """Returns what must be the same of the arrays of all ranks."""
+    """Returns the properties of an array that must be equal on all ranks."""
     return f"{array.dtype} {array.shape}"
 
 
 class Hub:
-    """The actor where the ranks of a group meet."""
+    """The actor through which the ranks of a group exchange values."""
 
     def __init__(self, world_size: int, rank_of: dict[str, int], timeout: float, encrypt: bool, nccl: bool = False) -> None:
         self._world_size = world_size
@@ -43,7 +42,7 @@ class Hub:
         return self._nccl
 
     async def exchange(self, number: int, rank: int, call: tuple[str, str], offer: list[Any], sources: list[int]) -> list[Any]:
-        """Waits for all ranks in the round of that number, and gives the offers of some. call has the operation and the form of its array."""
+        """Waits until all ranks have joined a round, and returns the requested offers. ``call`` describes the operation and its array."""
         timeout = self._timeout
         items, complete = self._rounds.setdefault(number, ({}, asyncio.Event()))
         if rank in items:
@@ -75,14 +74,14 @@ class Hub:
         return self._mail[key]
 
     async def send(self, source: int, target: int, number: int, item: Any) -> None:
-        """Leaves an item for another rank."""
+        """Stores an item for another rank."""
         key = (source, target, number)
         if number == 0 and self._slot(key).done():  # A greeting is repeated after a timeout.
             del self._mail[key]
         self._slot(key).set_result(item)
 
     async def receive(self, source: int, target: int, number: int, timeout: float) -> Any:
-        """Takes the item that another rank left, or will leave."""
+        """Waits for an item from another rank, and removes it."""
         key = (source, target, number)
         try:
             item = await asyncio.wait_for(asyncio.shield(self._slot(key)), timeout)
@@ -109,7 +108,7 @@ class Group:
         self._received: dict[int, int] = {}
 
     def begin(self, operation: str, array: Any) -> None:
-        """Says what the next exchanges are part of, which the hub compares among the ranks."""
+        """Names the operation of the next exchanges. The hub checks that all ranks name the same operation."""
         self._call = operation, "" if array is None else form(array)
 
     def exchange(self, array: Any, sources: list[int]) -> list[Any]:

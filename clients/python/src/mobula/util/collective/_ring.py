@@ -18,13 +18,13 @@ from mobula.util.collective._tcp import Connector
 from mobula.util.collective.types import ReduceOp
 
 PIECE_BYTES = 16 << 20
-"""Copying so much takes some milliseconds, beside which the round trip of an exchange is small."""
+"""Copying a piece of this size takes milliseconds, so the round trip of an exchange adds little."""
 _FUNCTIONS = {ReduceOp.SUM: "add", ReduceOp.PRODUCT: "multiply", ReduceOp.MIN: "minimum", ReduceOp.MAX: "maximum"}
 
 
 @contextlib.contextmanager
 def _flat(array: Any) -> Iterator[Any]:
-    """Gives an array in one dimension. Where that takes a copy, it is written back."""
+    """Yields the array in one dimension. If that needs a copy, the copy is written back afterwards."""
     flat = array.ravel()
     yield flat
     if array.flags.writeable and not array.flags.c_contiguous:
@@ -32,13 +32,13 @@ def _flat(array: Any) -> Iterator[Any]:
 
 
 def _pieces(flat: Any, size_bytes: int) -> list[slice]:
-    """Returns at least one slice, so that ranks meet also over an empty array."""
+    """Returns at least one slice, so that the ranks synchronize even for an empty array."""
     length = max(1, size_bytes // flat.itemsize)
     return [slice(start, start + length) for start in range(0, max(1, flat.size), length)]
 
 
 def _go_round(group: Group, parts: list[Any], sums: list[Any], op: ReduceOp) -> Any:
-    """Returns the combination of all ranks' parts of this rank's number. Partial results of part i are written to sums[i]."""
+    """Returns this rank's part, reduced over all ranks. Partial results of part i are written to sums[i]."""
     import numpy
 
     size, rank = group.world_size, group.rank
@@ -56,11 +56,11 @@ def _gather(group: Group, parts: list[Any], wanted: bool = True) -> None:
 
 
 def reduce(group: Group, array: Any, op: ReduceOp, wanted: bool) -> None:
-    """Replaces the array by the combination of all ranks' where that is wanted, and spoils it elsewhere."""
+    """Reduces the arrays of all ranks in place. On a rank that does not need the result, the array's contents become undefined."""
     import numpy
 
     with _flat(array) as flat:
-        if flat.nbytes <= INLINE_BYTES:  # the time goes into the steps, so there is one
+        if flat.nbytes <= INLINE_BYTES:  # Latency dominates here, so one exchange is fastest.
             flat[...], *others = group.exchange(flat, list(range(group.world_size)))
             for other in others:
                 getattr(numpy, _FUNCTIONS[op])(flat, other, out=flat)
@@ -72,7 +72,7 @@ def reduce(group: Group, array: Any, op: ReduceOp, wanted: bool) -> None:
 
 
 def allreduce(group: Group, tcp: Connector, array: Any, op: ReduceOp) -> None:
-    """Replaces the array of every rank by the combination of all."""
+    """Reduces the arrays of all ranks, and gives every rank the result in place."""
     import numpy
 
     with tcp.ring(array) as ring:
@@ -84,7 +84,7 @@ def allreduce(group: Group, tcp: Connector, array: Any, op: ReduceOp) -> None:
 
 
 def reducescatter(group: Group, target: Any, sources: list[Any], op: ReduceOp) -> None:
-    """Writes to target the combination of all ranks' sources of this rank's number."""
+    """Reduces source r of all ranks into the target of rank r."""
     import numpy
 
     flats = [source.ravel() for source in sources]
@@ -96,7 +96,7 @@ def reducescatter(group: Group, target: Any, sources: list[Any], op: ReduceOp) -
 
 
 def allgather(group: Group, targets: list[Any]) -> None:
-    """Fills each target but this rank's own from the rank of its number."""
+    """Fills target i from rank i, except for this rank's own target."""
     with contextlib.ExitStack() as stack:
         flats = [stack.enter_context(_flat(target)) for target in targets]
         for piece in _pieces(flats[0], PIECE_BYTES):

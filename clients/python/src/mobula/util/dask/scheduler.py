@@ -18,7 +18,7 @@ from dask.utils import key_split
 
 import mobula
 
-dask: Any = typed_dask  # not all that it exports has types
+dask: Any = typed_dask  # Some of its exports have no types.
 
 __all__ = ["dask_get", "dask_persist", "disable_dask", "enable_dask"]
 
@@ -65,7 +65,7 @@ def dask_get(dsk: Any, keys: Any, *, ray_persist: bool = False, ray_remote_args:
         elif getattr(node, "func", None) is _kept:
             refs[key] = node.args[0]
         else:
-            # The name is that of the operation, not of the key: every name is made known to the node once.
+            # The task is named after the operation and not the key, because each name is registered with the node.
             options = {"name": f"dask:{key_split(key)}", **(ray_remote_args or {}), **annotated.get(key, {})}
             run = runs.get(repr(options))
             if run is None:
@@ -84,13 +84,13 @@ def dask_persist(*collections: Any, **options: Any) -> Any:
 
 
 def _keep(dsk: Any, keys: Any, **options: Any) -> Any:
-    """Computes keys as `dask_get` does, into nodes of graphs that stand for the values."""
+    """Computes keys as `dask_get` does, and returns graph nodes that refer to the values."""
     nodes = {key: Task(key, _kept, ref) for key, ref in zip(keys, dask_get(dsk, keys, ray_persist=True, **options), strict=True)}
     return _shaped(keys, nodes)
 
 
 def _kept(ref: Any) -> Any:
-    """Is the function of those nodes. It runs only where Dask has made a node part of another one's task."""
+    """Returns the value of a persisted node. It runs only if Dask has fused that node into another task."""
     return mobula.get(ref)
 
 

@@ -67,4 +67,4 @@ class MobulaBackend(MultiprocessingBackend):  # type: ignore[misc]  # joblib has
             self._pool.close()
             self._pool.terminate()
             self._pool = None
-        self.reset_batch_stats()  # how many calls go together is found anew each time, as on joblib's own backends
+        self.reset_batch_stats()  # The batch size is measured again for each use, as on joblib's own backends.

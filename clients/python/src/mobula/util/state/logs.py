@@ -21,7 +21,7 @@ _ANSI = re.compile(rb"\x1b\[[0-?]*[ -/]*[@-~]")
 
 
 def _find_node(address: str | None, node_id: str | None, node_ip: str | None) -> bytes:
-    """Returns the id of the node that is named, none when none is."""
+    """Returns the id of the selected node, if the caller has selected one."""
     check_address(address)
     if node_id is None and node_ip is None:
         return b""
@@ -136,7 +136,7 @@ def get_log(
 
 
 def _request(filename: str | None, actor_id: str | None, task_id: str | None, pid: int | None, suffix: str) -> state_pb2.ReadLogRequest:
-    """Returns the first question: of what is given the first, in this order."""
+    """Returns the first request for a log. It selects by actor, task, file name or pid, in that order of precedence."""
     if suffix not in _STREAMS:
         raise ValueError(f"suffix must be 'out' or 'err', not {suffix!r}")
     request = state_pb2.ReadLogRequest(stream=_STREAMS[suffix])
