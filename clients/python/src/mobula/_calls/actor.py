@@ -181,6 +181,7 @@ class ActorClass(Generic[T]):
     def _register(self, s: Session, description: Class, capture: Capture | None = None) -> Template:
         options = self._default_options if capture is None else captured(self._default_options, capture)
         template = actor_template(self._class_name, options, description)
+        template.name = description.name  # `named_class` may have changed it
         template.code_digest = self._code_digest()
         return self._code.register(s, template, self._class, self._class_name)
 

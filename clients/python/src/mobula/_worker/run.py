@@ -10,9 +10,10 @@ from types import AsyncGeneratorType, GeneratorType, ModuleType, NoneType
 from typing import TYPE_CHECKING, Any
 
 from mobula import _values
-from mobula._calls.call import DYNAMIC
+from mobula._calls.call import DYNAMIC, METHOD
 from mobula._calls.refs import ObjectRef
 from mobula._calls.streams import DynamicObjectRefGenerator
+from mobula._names import split_name
 from mobula._session.process import Capture, current, process
 from mobula._values import Packed
 from mobula._wire.frames import NO_ARGUMENTS
@@ -76,7 +77,7 @@ class Entry:
         self.function = function  # None for a method, which is looked up on the instance
         self.kind: int = template.kind
         self.name: str = template.name
-        self.short = template.name.rpartition(".")[2]
+        self.short = split_name(template.name)[1]
         self.returns = max(1, template.num_returns)
         self.streaming = template.options.streaming and not template.collects_items
         self.backpressure = template.options.generator_backpressure
@@ -434,7 +435,7 @@ def pack_error(e: BaseException, entry: Entry, execute: session_pb2.Execute, tas
     name = entry.name
     title = entry.short
     if execute.actor_id:
-        owner = name.rpartition(".")[0].rpartition(".")[2] if name.count(".") > 1 else ""
+        owner = split_name(split_name(name)[0])[1] if entry.kind == METHOD else ""
         title = f"{owner}.{entry.short}" if owner and owner != "<locals>" and entry.function is None else f"{entry.short}.__init__"
     return errors.pack_exception(
         e,
