@@ -110,7 +110,7 @@ def init(
         runtime_env: the runtime environment of this program's workers.
         object_spilling_directory: where a new node spills objects when its object store is full. The default is a directory for temporary files.
         include_dashboard: whether a new node serves the dashboard. ``init`` then prints a link that logs a browser in. By default, the node serves it
-            only if dashboard_host or dashboard_port is given. A running node keeps its own dashboard.
+            only in a notebook, or if dashboard_host or dashboard_port is given. A running node keeps its own dashboard.
         dashboard_host: the address on which a new node serves the dashboard. The default is 127.0.0.1.
         dashboard_port: the dashboard's port. The default is 8265. If the port is taken or 0, the node uses a free port.
         history_dir: a directory in which a new node keeps a record of this job, for ``mobula dashboard DIR`` and ``mobula report``.
@@ -175,10 +175,12 @@ def init(
             remote.refuse_node_options(address, of_node | options)
         directory = address if remote.is_remote(address) or len(addresses) > 1 else find_node(address)
         wants_dashboard = dashboard.is_wanted(include_dashboard, dashboard_host, dashboard_port)
+        summarize = _wants_summary()
         if directory is not None and history_dir is not None:
             raise ValueError("history_dir is for a node that init starts. Start the running node with `mobula up --history-dir`.")
         if directory is None:  # a running node has its own settings
-            settings |= dashboard.node_settings(wants_dashboard, dashboard_host, dashboard_port, history_dir)
+            unasked = summarize and include_dashboard is None and not wants_dashboard  # Such a dashboard leaves the usual port to clusters.
+            settings |= dashboard.node_settings(wants_dashboard or unasked, dashboard_host, 0 if unasked else dashboard_port, history_dir)
             settings |= spilling(object_spilling_directory or _temp_dir, _system_config or {})
         if options.get("_node_name") and directory is None:  # a running node has its own name
             from mobula._program.cluster import NODE_NAME
@@ -198,7 +200,19 @@ def init(
             dashboard.announce_remote(context.dashboard_url)
         elif wants_dashboard:
             dashboard.announce(context["session_dir"], owned=directory is None)
+        if summarize:
+            from mobula._program import notebook_summary
+
+            notebook_summary.show(context.dashboard_url, context["session_dir"], owned=directory is None)
         return context
+
+
+def _wants_summary() -> bool:
+    if "IPython" not in sys.modules:
+        return False
+    from mobula._notebook import in_notebook
+
+    return in_notebook()
 
 
 def auto_init() -> None:
