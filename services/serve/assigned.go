@@ -34,8 +34,8 @@ type report struct {
 // followParent applies the plans that it reads from plans and writes reports, until plans is closed or ctx is done.
 func (s *server) followParent(ctx context.Context, c Config, plans io.Reader, reports io.Writer) error {
 	class := mobula.NewPythonClass("mobula.serve._replica", "ServeReplica", mobula.Namespace(c.Namespace))
-	connect := func(ctx context.Context, _, _ string, at pool.Place) (*replica, error) {
-		return findReplica(ctx, class, c.ReplicaPrefix+at.ID, at.Retry)
+	connect := func(ctx context.Context, deployment, _ string, at pool.Place) (*replica, error) {
+		return findReplica(ctx, class, deployment, c.ReplicaPrefix+at.ID, at.Retry)
 	}
 	// The pools outlive the listener, so that the requests that are open when the proxy stops can finish.
 	routing, stopRouting := context.WithCancel(context.WithoutCancel(ctx))
@@ -133,7 +133,7 @@ func (s *server) takeLoads() map[string][2]float64 {
 }
 
 // findReplica looks for the actor of a replica until it is found or ctx is done. If pause is set, it waits before the first attempt too.
-func findReplica(ctx context.Context, class mobula.PythonClass, name string, pause bool) (*replica, error) {
+func findReplica(ctx context.Context, class mobula.PythonClass, deployment, name string, pause bool) (*replica, error) {
 	for ; ; pause = true {
 		if pause {
 			select {
@@ -143,7 +143,7 @@ func findReplica(ctx context.Context, class mobula.PythonClass, name string, pau
 			}
 		}
 		if actor, err := class.Get(ctx, name); err == nil {
-			return &replica{actor: actor, http: httpMethod(actor)}, nil
+			return &replica{actor: actor, http: httpMethod(named(actor, deployment))}, nil
 		}
 	}
 }

@@ -2,6 +2,7 @@ package serve
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
@@ -17,6 +18,25 @@ type replica struct {
 
 func httpMethod(actor mobula.Handle) mobula.PythonFunc[[]byte] {
 	return mobula.PythonMethod[[]byte](actor, "http", mobula.Backpressure(partsAhead))
+}
+
+// named returns a handle of a replica whose calls are listed and traced under the key of its deployment. A Python worker finds a method by the last
+// part of the call's name.
+func named(h mobula.Handle, deployment string) mobula.Handle {
+	actor, err := mobula.ActorOf(h)
+	if err != nil {
+		return h
+	}
+	renamed := *actor
+	renamed.Class = label(deployment)
+	return mobula.HandleOf(&renamed, nil)
+}
+
+// label is the function of that name in clients/python/src/mobula/_calls/display_names.py.
+func label(text string) string {
+	const bytesMax = 200
+	text = strings.NewReplacer(".", "_", "/", ":").Replace(text)
+	return strings.ToValidUTF8(text[:min(len(text), bytesMax)], "")
 }
 
 // Watch implements pool.Replica.

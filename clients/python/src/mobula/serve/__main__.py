@@ -19,7 +19,7 @@ from mobula import serve
 from mobula._program.lookup import long_running_address
 from mobula._runtime_env import merge, snapshot
 from mobula._storage.uris import redact
-from mobula.serve import _actors, _api, _manifest
+from mobula.serve import _actors, _api, _manifest, _rays_serve
 from mobula.serve._deploy import deploy_config
 from mobula.serve._specs import AppSpec
 from mobula.serve.config import ProxyLocation
@@ -209,15 +209,16 @@ def _start(options: argparse.Namespace) -> None:
 
 def _status(options: argparse.Namespace) -> None:
     mobula.init(options.address or long_running_address(), namespace=_actors.OWN_JOBS, reconnect=False)
-    status = serve.status()
-    if options.name is not None and options.name not in status.applications:
+    status = _rays_serve.status() if _rays_serve.runs() else dataclasses.asdict(serve.status())
+    if options.name is not None and options.name not in status["applications"]:
         raise RayServeException(f"there is no application {options.name!r}")
-    print(json.dumps(_without_logins(dataclasses.asdict(status if options.name is None else status.applications[options.name])), indent=2))
+    print(json.dumps(_without_logins(status if options.name is None else status["applications"][options.name]), indent=2))
 
 
 def _config(options: argparse.Namespace) -> None:
     mobula.init(options.address or long_running_address(), namespace=_actors.OWN_JOBS, reconnect=False)
-    entries = [entry for name, entry in (_api.call_if_running("entries") or {}).items() if options.name in (None, name)]
+    deployed = _rays_serve.entries() if _rays_serve.runs() else _api.call_if_running("entries") or {}
+    entries = [entry for name, entry in deployed.items() if options.name in (None, name)]
     if options.name is not None and not entries:
         raise RayServeException(f"no application {options.name!r} has been deployed from a file")
     print("---\n".join(map(_manifest.to_yaml, _without_logins(entries))) or "# No application has been deployed from a file.\n", end="")

@@ -12,6 +12,7 @@ from typing import Any
 
 import mobula
 from mobula import ActorHandle
+from mobula._calls.display_names import named_class
 from mobula._calls.handle import handle_of_template
 from mobula._calls.refs import INDEX_0
 from mobula._gen import session_pb2, value_pb2
@@ -20,6 +21,7 @@ from mobula._session.process import session
 from mobula._session.session import Session
 from mobula._values import errors
 from mobula.exceptions import RayError
+from mobula.serve._specs import DeploymentSpec
 from mobula.serve.exceptions import RayServeException
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
@@ -46,9 +48,16 @@ def find(name: str, s: Session | None = None, timeout_s: float = 60) -> ActorHan
     return handle_of_template(reply.actor.actor_id, reply.actor.template, s)
 
 
+def is_rays(controller: ActorHandle[Any] | None) -> bool:
+    """Reports whether a controller is that of Ray's own Serve, which has the same name."""
+    return hasattr(controller, "get_serve_instance_details")
+
+
 def find_controller(s: Session | None = None) -> ActorHandle[Any] | None:
-    """Returns the live controller, or None. Raises RayServeException for one of an earlier version, which can only be shut down."""
+    """Returns the live controller, or None. Raises RayServeException for Ray's, and for one of an earlier version."""
     controller = find(CONTROLLER, s)
+    if is_rays(controller):
+        raise RayServeException("Ray's own Serve runs on this cluster: use it with MOBULA_RAY_LIBRARIES=ray, or stop it with `mobula serve shutdown`")
     if controller is not None and not hasattr(controller, "submit"):
         raise RayServeException(
             "an earlier version of Mobula has started Serve on this cluster, and this version cannot use its controller. Its applications keep "
@@ -73,8 +82,10 @@ def names() -> list[str]:
 def create(cls: type, name: str, options: Mapping[str, Any], *args: object) -> ActorHandle[Any]:
     """Creates an actor that this node owns. By default it runs on this node if it can, and holds no CPU."""
     defaults = {"name": name, "namespace": NAMESPACE, "lifetime": "detached", "num_cpus": 0, "scheduling_strategy": "DEFAULT"}
-    actor: ActorHandle[Any] = mobula.ActorClass(cls, {**defaults, **options}).remote(*args)
-    return actor
+    remote: mobula.ActorClass[Any] = mobula.ActorClass(cls, {**defaults, **options})
+    if args and isinstance(args[0], DeploymentSpec):  # It is a replica.
+        remote = named_class(remote, args[0].key, only_tasks=True)
+    return remote.remote(*args)
 
 
 def create_helper(cls: type, name: str, options: Mapping[str, Any]) -> ActorHandle[Any]:

@@ -23,7 +23,7 @@ from mobula._program.lookup import long_running_address
 from mobula._program.node import find_binary
 from mobula._program.remote import gateway
 from mobula.exceptions import RayActorError, RayTaskError
-from mobula.serve import _actors, _local, _router, _store
+from mobula.serve import _actors, _local, _rays_serve, _router, _store
 from mobula.serve._context import ReplicaContext
 from mobula.serve._controller import NOT_RUNNING, create_controller
 from mobula.serve._deployment import Application, Deployment, check_name, flatten
@@ -67,6 +67,8 @@ def call(method: str, *args: object, starts: bool = False) -> Any:
     while True:
         if (controller := create_controller() if starts else _controller(method)) is None:
             raise _NotRunning(NOT_RUNNING)
+        if method == "shutdown" and _actors.is_rays(controller):
+            return _rays_serve.shutdown()
         try:
             return answer(getattr(controller, method).remote(*args))
         except RayActorError as e:

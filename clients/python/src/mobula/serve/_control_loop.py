@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import secrets
 import sys
 import time
 import traceback
 from collections.abc import Callable, Mapping
 
 from mobula._calls.options import HEAD
+from mobula._documents.traffic import History
 from mobula._gen import controlplane_pb2, state_pb2
 from mobula._program import cluster
 from mobula._program.capacity import Capacity, Machine, NodeGroup, is_removable, node_groups
@@ -25,9 +25,8 @@ from mobula.serve._proxy_set import ProxySet
 from mobula.serve._reconcile import Decision, reconcile
 from mobula.serve._replica_set import FAILURES, ReplicaSet, spawn
 from mobula.serve._scaling import Scaling
-from mobula.serve._specs import AppSpec, Table
+from mobula.serve._specs import AppSpec, Table, new_replica_id
 from mobula.serve._status import status_publisher
-from mobula.serve._traffic import History
 from mobula.serve.exceptions import RayServeException
 
 _ROUND_S = 0.1
@@ -184,7 +183,7 @@ class ControlLoop:
             for replica in decision.stop:
                 replica.phase, replica.grace_s = Phase.STOPPING, deployment.spec.config.graceful_shutdown_timeout_s
             for replica in decision.start:
-                replica.id = secrets.token_hex(4)
+                replica.id = new_replica_id(replica.key)
                 replica.launcher = deployment.launcher if deployment.spec.config.placement_group_bundles else ""
                 state.replicas[replica.id] = replica
         self.proxies.decide(now)

@@ -9,8 +9,10 @@ import time
 from typing import Any
 
 from mobula import ActorHandle
+from mobula._documents import traffic
+from mobula._documents.last_error import LastError
 from mobula._program.node_demand import notice
-from mobula.serve import _actors, _applications, _details, _store, _traffic
+from mobula.serve import _actors, _applications, _details, _store
 from mobula.serve._control_loop import ControlLoop
 from mobula.serve._controller_state import Phase, Replica, State, decode, encode
 from mobula.serve._replica_set import DRAINING_POLL_S, own_node_drains, spawn
@@ -232,17 +234,22 @@ class ServeController:
         loop = await self._open()
         return None if loop is None else _details.describe(loop)
 
-    async def note_traffic(self, sender: str, report: _traffic.Report) -> None:
+    async def note_traffic(self, sender: str, report: traffic.Report) -> None:
         """Records the latest requests of a proxy or a router."""
         if self._loop is not None and not self._loop.ended:
             self._loop.traffic.note(sender, report, time.time())
+
+    async def note_error(self, key: str, error: LastError) -> None:
+        """Records the latest exception of a deployment's requests."""
+        if self._loop is not None:
+            self._loop.traffic.errors[key] = error
 
     async def follow(self, key: str, known: Table | None, router: str, load: list[float]) -> Table | None:
         """Returns a deployment's routing table when it differs from ``known``, or after a while. Returns None if the deployment is gone."""
         loop = await self._running()
         timeout_s = DRAINING_POLL_S if own_node_drains(loop.nodes) else _FOLLOW_S
         if loop.traffic.is_reporting(router):  # A router reports between its polls.
-            timeout_s = min(timeout_s, _traffic.REPORT_EVERY_S)
+            timeout_s = min(timeout_s, traffic.REPORT_EVERY_S)
         deployment = loop.state.deployments.get(key)
         if deployment is not None and deployment.spec.config.autoscaling_config is not None:
             timeout_s = min(_LOAD_EVERY_S, deployment.spec.config.autoscaling_config.metrics_interval_s)

@@ -17,7 +17,7 @@ from concurrent.futures import CancelledError, Future
 from typing import Any, NoReturn
 
 from mobula._annotations import read_signature
-from mobula.serve import _context, _ingress, _threads
+from mobula.serve import _child_calls, _context, _ingress, _threads
 from mobula.serve._deployment import Application, named_deployments
 from mobula.serve._replica import construct, resolved
 from mobula.serve._substitute import substitute
@@ -76,6 +76,10 @@ class _Instance:
     async def call(self, method: str, request: _context.Request, args: tuple[Any, ...], kwargs: dict[str, Any], items: _Items | None) -> Any:
         """Runs a method. With ``items``, the method must yield, and its items go there."""
         _context.request.set(request)
+        with _child_calls.ChildCalls():
+            return await self._call(method, args, kwargs, items)
+
+    async def _call(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any], items: _Items | None) -> Any:
         args = tuple([await _value_of(arg) for arg in args])
         kwargs = {name: await _value_of(arg) for name, arg in kwargs.items()}
         result = await resolved(self._threads.adapt(self._method(method))(*args, **kwargs))
@@ -187,4 +191,5 @@ class _LocalHandle(DeploymentHandle):
         request = _context.Request(_context.request.get().id or secrets.token_hex(12), self._model_id)
         items = _Items() if self._stream else None
         call: Any = _LocalCall(request, self._instance.submit(self._instance.call(self._method, request, args, kwargs, items)))
+        _child_calls.adopt(call)
         return _LocalResponse(call) if items is None else _LocalGenerator(call, items)

@@ -19,9 +19,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from mobula import ActorHandle
+from mobula._documents import traffic
 from mobula._program.node import StartError, find_binary
 from mobula._session.process import session
-from mobula.serve import _actors, _traffic
+from mobula.serve import _actors
 from mobula.serve._replica_set import FAILURES, spawn
 from mobula.serve._specs import Settings
 from mobula.serve.exceptions import RayServeException
@@ -59,11 +60,11 @@ class _TrafficRelay:
         self._controller: ActorHandle[Any] | None = None
         self._sending: asyncio.Task[None] | None = None
 
-    def offer(self, report: _traffic.Report) -> None:
+    def offer(self, report: traffic.Report) -> None:
         if self._sending is None or self._sending.done():
             self._sending = spawn(self._send(report))
 
-    async def _send(self, report: _traffic.Report) -> None:
+    async def _send(self, report: traffic.Report) -> None:
         try:
             self._controller = self._controller or await asyncio.to_thread(_actors.find, _actors.CONTROLLER, None, _POLL_S)
             if self._controller is not None and hasattr(self._controller, "note_traffic"):

@@ -15,7 +15,9 @@ from mobula._annotations import read_signature
 from mobula._session.process import process
 from mobula.serve import _asgi, _context, _ingress, _logs, _threads
 from mobula.serve._batch import batch
+from mobula.serve._child_calls import ChildCalls
 from mobula.serve._context import ReplicaContext, ReplicaID, ReplicaRank, Request
+from mobula.serve._error_reporter import ErrorReporter
 from mobula.serve._specs import CALLS_MAX, Batching, DeploymentSpec
 from mobula.serve.exceptions import RayServeException, ReplicaUnavailableError
 
@@ -60,7 +62,7 @@ class _Limiter:
             self._excess -= 1
             await self._slots.acquire()
 
-    async def __aenter__(self) -> None:
+    async def acquire(self) -> None:
         self.requests += 1
         span = process.tracer.wait("wait in the replica") if process.tracer is not None and self._slots.locked() else None
         try:
@@ -72,12 +74,31 @@ class _Limiter:
             if span is not None:
                 span.end()
 
-    async def __aexit__(self, *_: object) -> None:
+    def release(self) -> None:
         self.requests -= 1
         if self._excess:
             self._excess -= 1
         else:
             self._slots.release()
+
+
+class _RequestScope:
+    """Holds a slot while a request runs. Afterwards it passes on the request's cancellation, or reports its exception."""
+
+    __slots__ = ("_calls", "_errors", "_limiter")
+
+    def __init__(self, limiter: _Limiter, errors: ErrorReporter) -> None:
+        self._limiter, self._errors, self._calls = limiter, errors, ChildCalls()
+
+    async def __aenter__(self) -> None:
+        await self._limiter.acquire()
+        self._calls.__enter__()
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._limiter.release()
+        self._calls.__exit__(kind, error, traceback)
+        if isinstance(error, Exception) and not (self._calls.cancelled or isinstance(error, _asgi.ClientDisconnectedError)):
+            self._errors.note(error)
 
 
 class ServeReplica:
@@ -96,6 +117,7 @@ class ServeReplica:
         self._takes_request = True
         self._access_log = False
         self._limiter = _Limiter()
+        self._errors = ErrorReporter(spec.key)
         self._exchanges: dict[str, _asgi.Exchange] = {}  # by their keys
         self._ended = asyncio.Event()
 
@@ -166,11 +188,11 @@ class ServeReplica:
         handler = self._method("__call__")
         await _requests.respond(exchange, await resolved(handler(request) if self._takes_request else handler()))
 
-    def _enter(self, request: Request) -> _Limiter:
+    def _enter(self, request: Request) -> _RequestScope:
         if self._ended.is_set():
             raise ReplicaUnavailableError(f"{self!r} is stopping")
         _context.request.set(request)
-        return self._limiter
+        return _RequestScope(self._limiter, self._errors)
 
     def _invoke(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         if self._spec.backend:

@@ -20,11 +20,12 @@ from typing import Any
 import mobula
 from mobula import ActorHandle, ObjectRefGenerator
 from mobula._calls.refs import _deliver
+from mobula._documents import traffic
 from mobula._session.process import process, session, successor
 from mobula._session.protocols import Span
 from mobula._session.session import Session
 from mobula.exceptions import RayActorError, RayError, RayTaskError, TaskCancelledError
-from mobula.serve import _actors, _store, _traffic
+from mobula.serve import _actors, _child_calls, _store
 from mobula.serve._context import Request
 from mobula.serve._specs import Table, key_of
 from mobula.serve.exceptions import BackPressureError, DeploymentUnavailableError, RayServeException, ReplicaUnavailableError, RequestCancelledError
@@ -44,6 +45,7 @@ class Call:
     Attributes:
         outcome: its result; of a stream, that stream, once a replica has begun it.
         sent: the ref or stream of its latest attempt.
+        siblings: the calls of the request that has made this call.
     """
 
     def __init__(self, router: Router, method: str, request: Request, args: list[Any], kwargs: dict[str, Any], *, stream: bool) -> None:
@@ -56,6 +58,7 @@ class Call:
         self.began = 0.0  # when the router got it, on the monotonic clock
         self._wait: Span | None = None
         self._context = contextvars.copy_context()  # so that it is a child of the task that made it, whichever thread sends it
+        self.siblings = _child_calls.adopt(self)
 
     def trace_wait(self) -> None:
         """Starts the span of the call's time in the router's queue."""
@@ -115,7 +118,7 @@ class Router:
         self._queue: OrderedDict[Call, None] = OrderedDict()
         self._turn = 0
         self._used = True
-        self._meter = _traffic.Meter()
+        self._meter = traffic.Meter()
         self._report_at = 0.0  # only the router's thread uses it
         self._replicas: dict[str, ActorHandle[Any]] = {}  # by id; only the router's thread uses it
         threading.Thread(target=self._follow, name="mobula-serve-router", daemon=True).start()
@@ -214,6 +217,10 @@ class Router:
                 self._send(call, replica)
 
     def _send(self, call: Call, replica: ActorHandle[Any]) -> None:
+        if call.cancelled or (call.siblings is not None and call.siblings.cancelled):
+            self._release(replica, gone=False)
+            call.cancel()
+            return
         try:
             sent = call.send(replica)
         except BaseException as e:  # an argument that cannot be sent, or Ctrl-C
@@ -291,7 +298,7 @@ class Router:
             if not self.connected:
                 raise ConnectionError("the session is closed")
             if samples and time.monotonic() >= self._report_at and hasattr(controller, "note_traffic"):  # An earlier version lacks it.
-                self._report_at = time.monotonic() + _traffic.REPORT_EVERY_S
+                self._report_at = time.monotonic() + traffic.REPORT_EVERY_S
                 controller.note_traffic.remote(self._id, {self._key: samples}).future()  # If it fails, the poll fails too.
             reply = controller.follow.remote(self._key, self._table, self._id, load).future()
         table: Table | None = reply.result()

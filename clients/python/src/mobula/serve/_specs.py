@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import secrets
 from collections import Counter
 from dataclasses import dataclass
 from typing import Any, NamedTuple
@@ -17,6 +19,11 @@ CALLS_MAX = 100_000
 def key_of(app: str, deployment: str) -> str:
     """Returns the name of a deployment among those of all applications."""
     return f"{quote(app, safe=':')}/{deployment}"
+
+
+def new_replica_id(key: str) -> str:
+    """Returns an id that begins with the name of the deployment, and is safe in the name of a file."""
+    return f"{re.sub(r'[^A-Za-z0-9_]+', '_', key.partition('/')[2])[:40]}-{secrets.token_hex(4)}"
 
 
 class Batching(NamedTuple):

@@ -151,3 +151,52 @@ def test_a_deployment_may_be_bound_twice_and_called_from_a_constructor():
     one = Constant.bind(1)
     assert serve.run(Sum.bind({"all": [one, one, Constant.bind(5)]})).remote().result() == (7, 5)
     assert list(serve.status().applications["default"].deployments) == ["Constant", "Constant_1", "Sum"]
+
+
+@pytest.mark.parametrize("how", ["call", "stream", "ignored"])
+def test_a_cancelled_request_cancels_its_queued_calls(how):
+    events = new_events()
+
+    @serve.deployment(max_ongoing_requests=1)
+    class Bank:
+        def __init__(self):
+            self.charged = []
+
+        async def __call__(self, order):
+            self.charged.append(order)
+            await events.wait.remote("open")
+            return self.charged
+
+    @serve.deployment
+    class Shop:
+        def __init__(self, bank):
+            self.bank, self.steps = bank, {name: asyncio.Event() for name in ("slow", "withdrawn", "cancelled", "last")}
+
+        async def reached(self, step):
+            await self.steps[step].wait()
+
+        async def __call__(self, order):
+            payment = self.bank.remote(order)
+            self.steps[order].set()
+            try:
+                await asyncio.sleep(3600 * (order == "withdrawn"))
+            except asyncio.CancelledError:
+                self.steps["cancelled"].set()
+                if how != "ignored":
+                    raise
+                await self.reached("last")
+            return await payment
+
+        async def items(self, order):
+            yield await self(order)
+
+    shop = serve.run(Shop.bind(Bank.bind()))
+    slow = shop.remote("slow")
+    shop.reached.remote("slow").result()
+    withdrawn = (shop.items.options(stream=True) if how == "stream" else shop).remote("withdrawn")
+    shop.reached.remote("withdrawn").result()
+    withdrawn.cancel()
+    shop.reached.remote("cancelled").result()
+    events.set.remote("open")
+    slow.result()
+    assert shop.remote("last").result() == ["slow", "last"]

@@ -12,6 +12,8 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import NamedTuple, TypedDict
 
+from mobula._documents.last_error import LastError
+
 STEP_S = 5
 """The time that one sample covers. Step n begins at the Unix time n * STEP_S."""
 STEPS_KEPT = 120
@@ -99,6 +101,7 @@ class History:
         self._changed: set[tuple[str, int]] = set()
         self._points: dict[str, dict[int, Point]] = {}  # by deployment key and step
         self._heard: dict[str, float] = {}  # when each sender has last reported
+        self.errors: dict[str, LastError] = {}  # by deployment key
 
     def note(self, sender: str, report: Report, now: float) -> None:
         """Records a report. It ignores samples that are more than a minute from the present."""
@@ -121,6 +124,7 @@ class History:
         end = int((now - 2 * REPORT_EVERY_S) // STEP_S)
         self._points = {key: {step: p for step, p in self._points.get(key, {}).items() if step >= end - STEPS_KEPT} for key in keys}
         self._samples = {at: samples for at, samples in self._samples.items() if at[0] in keys and _is_open(at[1], now)}
+        self.errors = {key: error for key, error in self.errors.items() if key in keys and now - error["time"] < STEPS_KEPT * STEP_S}
         self._heard = {sender: at for sender, at in self._heard.items() if now - at < STEP_S}
         return range(max(self._first, end - STEPS_KEPT), end)
 
