@@ -6,7 +6,9 @@ import os
 import re
 import signal
 import time
+import urllib.request
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -30,6 +32,7 @@ class Cell:
         self.value = ""  # of its last expression
         self.error = ""  # the name of the exception
         self.trace = ""
+        self.html: list[tuple[str, str]] = []  # the type and the HTML of each message that displays something
 
 
 class Notebook:
@@ -56,7 +59,7 @@ class Notebook:
             kind, content, owner = message["msg_type"], message["content"], message["parent_header"].get("msg_id")
             if owner in self._cells:
                 self._note(self._cells[owner], kind, content)
-            if interrupt_at and interrupt_at in cell.out:
+            if interrupt_at and any(interrupt_at in text for text in (cell.out, *(shown for _, shown in cell.html))):
                 interrupt_at = ""
                 self._manager.interrupt_kernel()
             ended = ended or (owner == key and kind == "status" and content["execution_state"] == "idle")
@@ -69,6 +72,8 @@ class Notebook:
             cell.err += content["text"]
         elif kind == "execute_result":
             cell.value = content["data"]["text/plain"]
+        elif kind in ("display_data", "update_display_data"):
+            cell.html.append((kind, content["data"].get("text/html", "")))
         elif kind == "error":
             cell.error, cell.trace = content["ename"], _COLORS.sub("", "\n".join(content["traceback"]))
 
@@ -118,6 +123,50 @@ def test_cells_define_call_redefine_and_await(notebook: Notebook) -> None:
     assert run("@mobula.remote\ndef g():\n    yield 'item'\nasync for ref in g.remote():\n    print(await ref)").out == "item\n"
 
 
+def test_a_remote_function_keeps_its_helper_until_it_is_defined_again(notebook: Notebook) -> None:
+    define, call = "@mobula.remote\ndef uses():\n    return helper()\n", "mobula.get(uses.remote())"
+    assert notebook.run(f"helper = lambda: 0\n{define}helper = lambda: 1\n{call}").value == "1"
+    assert notebook.run(f"helper = lambda: 2\n{call}").value == "1"
+    assert notebook.run(define + call).value == "2"
+
+
+def test_init_shows_the_resources_and_a_link_to_the_dashboard(notebook: Notebook) -> None:
+    ((_, shown),) = notebook.run("mobula.shutdown()\nmobula.init(include_dashboard=False)").html
+    assert "serves no dashboard" in shown and "href" not in shown
+    ((_, shown),) = notebook.run("mobula.shutdown()\nmobula.init(num_cpus=2, resources={'<b>': 3})").html
+    assert "<th>&lt;b&gt;</th><th>CPU</th>" in shown and "<td>3</td><td>2</td>" in shown
+    (url,) = re.findall(r'href="(http://127.0.0.1:\d+/)#code=', shown)
+    with urllib.request.urlopen(url, timeout=SECONDS) as page:
+        assert b"Mobula" in page.read()
+
+
+_SEARCH = """
+from mobula import tune
+def slow(config):
+    time.sleep(1.5)
+    return {"loss": 0.5}
+tune.run(slow, config={"x": tune.grid_search(["<b>", "c"])}, max_concurrent_trials=1, storage_path=storage)
+"""
+_TRAINING = """
+from mobula import train
+def loop():
+    for loss in 0.7, 0.6, 0.5:
+        train.report({"<b>": loss})
+train.DataParallelTrainer(loop, run_config=train.RunConfig(storage_path=storage)).fit()
+"""
+
+
+@pytest.mark.parametrize("code", [_SEARCH, _TRAINING], ids=["tune", "train"])
+def test_a_library_updates_one_table(notebook: Notebook, code: str, tmp_path: Path) -> None:
+    cell = notebook.run(f"storage = {str(tmp_path)!r}\n{code}")
+    assert not cell.error, cell.trace
+    kinds, tables = zip(*cell.html, strict=True)
+    assert kinds[0] == "display_data" and set(kinds[1:]) == {"update_display_data"}
+    assert "&lt;b&gt;" in tables[-1] and "<b>" not in tables[-1] and "<td>0.5</td>" in tables[-1]
+    if code == _SEARCH:
+        assert all(f"{table.count('TERMINATED')} of 2 trials ended" in table for table in tables) and "2 of 2" in tables[-1]
+
+
 def test_what_workers_print_comes_with_the_cell_that_waits(notebook: Notebook) -> None:
     run = notebook.run
     run("@mobula.remote\ndef say(x):\n    print('said', x)\n    print('warned', x, file=sys.stderr)")
@@ -165,3 +214,23 @@ def test_a_kernel_that_is_restarted_or_killed_leaves_nothing(here: Place) -> Non
     finally:
         notebook.close(now=True)
     here.assert_empty()
+
+
+_DATASET = """
+import threading
+from mobula import data
+def embed(batch):
+    if batch["id"][0] == 36:
+        threading.Event().wait()
+    return batch
+embed.__name__ = "<b>"
+data.range(100, override_num_blocks=1).map_batches(embed, batch_size=4).count()
+"""
+
+
+def test_a_dataset_shows_the_share_of_its_rows_that_is_done(notebook: Notebook) -> None:
+    cell = notebook.run(_DATASET, interrupt_at="<td>36 rows</td>")
+    assert cell.error == "KeyboardInterrupt" and [kind for kind, _ in cell.html].count("display_data") == 1
+    figures = [re.findall(r"<td>(\d+)%</td><td>(\d+) rows</td>", shown)[0] for _, shown in cell.html]
+    assert figures[-1] == ("36", "36") and all(int(share) <= 36 for share, _ in figures)
+    assert any(re.search(r"MapBatches\(&lt;b&gt;\).*rows/s</td><td>~\d+ \w+ left", shown) for _, shown in cell.html)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import math
 import subprocess
@@ -16,9 +17,11 @@ from support.eventually import eventually
 import mobula
 import mobula.data
 from mobula import serve, train, tune
+from mobula._documents.curves import Curves
 from mobula._session import status
 from mobula._session.process import session
 from mobula.cluster_utils import Cluster
+from mobula.util.state import list_tasks
 
 Latest = Callable[[str, str], dict[str, Any]]
 
@@ -36,6 +39,10 @@ def latest(module_cluster: Cluster, binary: str) -> Latest:
         return rows[0] if rows and rows[0]["state"] == state else {}
 
     return lambda library, state: eventually(lambda: newest(library, state))
+
+
+def task_names() -> set[tuple[str, str]]:
+    return {(task.func_or_class_name, task.name) for task in list_tasks(limit=10_000)}
 
 
 def test_data_tells_rows_by_operator_and_a_failure(latest: Latest) -> None:
@@ -57,6 +64,28 @@ def test_tune_lists_the_best_trial_first(latest: Latest, tmp_path: Path) -> None
     document = latest("tune", "FINISHED")
     assert (document["name"], document["counts"]) == ("search", {"TERMINATED": 3})
     assert [(trial["config"], trial["metrics"]["loss"]) for trial in document["trials"]] == [({"x": x}, x) for x in (1, 2, 3)]
+    assert document["total"] == 3 and document["trials"][0]["curves"] == {"loss": [[1, 1]]}
+
+
+def test_tasks_and_errors_name_the_trial(latest: Latest, tmp_path: Path) -> None:
+    def divide(config: dict[str, int]) -> float:
+        return 1 / 0
+
+    (trial,) = tune.run(divide, storage_path=tmp_path, verbose=0, raise_on_failed_trial=False).trials
+    assert "divide.advance()" in str(trial.error) and str(trial) in str(trial.error)
+    assert ("divide.advance", str(trial)) in task_names()
+
+
+def test_a_curve_keeps_its_ends_in_bounded_space_and_follows_a_restart() -> None:
+    curves = Curves("goal")
+    for iteration in range(1, 10_001):
+        curves.add(iteration, {**dict.fromkeys("abcdef", 10**400), "goal": -iteration})
+    assert list(curves.describe()) == ["goal", "a", "b", "c"]
+    points = curves.describe()["goal"]
+    assert (points[0], points[-1]) == ((1, -1), (10_000, -10_000)) and 32 <= len(points) <= 65
+    assert max(b[0] - a[0] for a, b in itertools.pairwise(points)) < 400
+    curves.add(5000, {"goal": 7})
+    assert curves.describe(1, 2) == {"goal": [(1, -1), (5000, 7)]}
 
 
 def test_train_tells_its_latest_report(latest: Latest, tmp_path: Path) -> None:
@@ -67,6 +96,8 @@ def test_train_tells_its_latest_report(latest: Latest, tmp_path: Path) -> None:
     train.DataParallelTrainer(loop, run_config=train.RunConfig(name="run", storage_path=str(tmp_path))).fit()
     document = latest("train", "FINISHED")
     assert [document[field] for field in ("name", "workers", "reports", "metrics")] == ["run", 1, 2, {"loss": None}]
+    assert document["curves"] == {"loss": [[1, 2], [2, None]]} and len(document["actors"]) == 1
+    assert ("loop.advance", "loop rank=0") in task_names()
 
 
 def test_serve_lists_its_deployments(latest: Latest) -> None:
@@ -85,6 +116,8 @@ def test_serve_lists_its_deployments(latest: Latest) -> None:
         with pytest.raises(Exception, match="no method"):
             serve.get_app_handle("default").missing.remote().result()
         eventually(lambda: latest("serve", "RUNNING")["deployments"][0].get("last_minute") == {"requests": 2, "errors": 1})
+        assert "no method" in eventually(lambda: latest("serve", "RUNNING")["deployments"][0].get("last_error"))["summary"]
+        assert {"default:hello.http", "default:hello.call"} <= {function for function, _ in task_names()}
     finally:
         serve.shutdown()
 

@@ -8,14 +8,17 @@ import functools
 import os
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
 
 import mobula
 from mobula import ObjectRef
+from mobula._calls.display_names import name_calls, name_output, named_class
 from mobula._calls.strategies import PlacementGroupSchedulingStrategy
 from mobula._program.context import visible_gpus
+from mobula._session.process import current
 from mobula.air import Checkpoint, Context
 from mobula.air import _session as sessions
+from mobula.air._trial_label import trial_label
 from mobula.exceptions import RayError
 from mobula.train import _deadline, _errors
 from mobula.train._backend import BackendConfig
@@ -88,6 +91,8 @@ class TrainWorker:
     def join(self, context: Context, environment: Mapping[str, str]) -> None:
         """Takes a rank, for the life of the process."""
         os.environ.update(environment)
+        if (task := current.get()) is not None:
+            name_output(task.display_name)
         self._session = Session(context)
         self._entered = contextlib.ExitStack()
         self._entered.enter_context(sessions.using(self._session))
@@ -127,18 +132,26 @@ class WorkerGroup:
     @contextlib.contextmanager
     def start(cls, reservation: Reservation, config: BackendConfig, context: Context, runtime_env: object = None) -> Iterator[WorkerGroup]:
         """Returns a context manager that starts a group and sets up the backend, and kills the group on exit. Raises WorkerGroupError."""
+        with cls._start("TrainWorker", reservation, config, context, runtime_env) as group:
+            yield group
+
+    @classmethod
+    @contextlib.contextmanager
+    def _start(cls, name: str, reservation: Reservation, config: BackendConfig, context: Context, runtime_env: object) -> Iterator[WorkerGroup]:
+        """Is `start` for workers that are shown under a name."""
         group, bundles = cls(config), reservation.group.bundle_specs
         first = len(bundles) - reservation.size
         if group._backend.share_cuda_visible_devices and bundles[first].get("GPU"):
             runtime_env = _sharing_gpus(runtime_env, reservation.group.id.hex(), first)
         actor = _worker_class(vars(type(group._backend)).get("_first_imports", ()))  # a subclass may change settings before the import
+        actor = cast(Any, named_class(actor, name))
         try:
             for index in range(first, len(bundles)):
                 others = dict(bundles[index])
                 options = {"num_cpus": others.pop("CPU", 0), "num_gpus": others.pop("GPU", None), "memory": others.pop("memory", None)}
                 strategy = PlacementGroupSchedulingStrategy(reservation.group, index, placement_group_capture_child_tasks=False)
                 group.workers.append(actor.options(**options, resources=others, scheduling_strategy=strategy, runtime_env=runtime_env).remote())
-            group._assign_ranks(context)
+            group._assign_ranks(context, name)
             group._backend.on_start(group, config)
             group._backend.on_training_start(group, config)
             yield group
@@ -146,7 +159,9 @@ class WorkerGroup:
             for worker in group.workers if mobula.is_initialized() else ():
                 mobula.kill(worker)
 
-    def _assign_ranks(self, context: Context) -> None:
+    def _assign_ranks(self, context: Context, label: str) -> None:
+        if context.trial_id != context.experiment_name:
+            label = f"{label} {trial_label(context)}"
         nodes: dict[str, list[tuple[Any, _Place]]] = {}
         for worker, place in zip(self.workers, self.execute(_place), strict=True):
             nodes.setdefault(place.node, []).append((worker, place))
@@ -164,6 +179,7 @@ class WorkerGroup:
             for local_rank, (worker, _) in enumerate(local):
                 ranks: dict[str, Any] = {"world_size": len(self), "local_world_size": len(local), "local_rank": local_rank, "node_rank": node_rank}
                 environment = {**of_node, "RANK": str(len(joined)), **{name.upper(): str(number) for name, number in ranks.items()}}
+                name_calls(worker, f"{label} rank={len(joined)}")
                 joined.append(worker.join.remote(dataclasses.replace(context, world_rank=len(joined), **ranks), environment))
         gather(joined)
 

@@ -11,9 +11,11 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import mobula
 from mobula._annotations import read_signature
+from mobula._calls.display_names import training_name
+from mobula._documents.training import TrainingStatus
+from mobula._notebook import in_notebook
 from mobula._program.capacity import Capacity
 from mobula._program.node_demand import NodeDemand
-from mobula._session.status import Document, StatusPublisher
 from mobula.air import Checkpoint, Context
 from mobula.air._location import Location
 from mobula.air._metrics import Metrics, flatten, number
@@ -24,6 +26,7 @@ from mobula.train._callbacks import RunContext, UserCallback
 from mobula.train._deadline import say
 from mobula.train._errors import TrainingFailedError, WorkerGroupError
 from mobula.train._group import WorkerGroup, gather
+from mobula.train._report_table import ReportTable
 from mobula.train._reservation import Demand, Reservation
 from mobula.train._session import Event, Report
 from mobula.util.writable_copy import WritableCopy
@@ -66,19 +69,14 @@ class Run:
         self._looked = 0.0  # when the group last looked for room
         self._nodes = NodeDemand("train")
         self._returned: object = None
-        self._failures = self._reports = 0
-        self._latest: Document = {}  # the metrics and the checkpoint that were last reported
-        self._status = StatusPublisher("train", self._describe)
+        self._name = training_name(trainer)
+        self._status = TrainingStatus(context.trial_name, context._storage.path if context._storage else context.trial_dir, self._size)
+        self._table = ReportTable(self._name) if in_notebook() and self._config.verbose != 0 else None
 
     def complete(self) -> object:
         """Trains to the end, and returns what the function returned on rank 0."""
-        with self._status:
+        with self._status.publisher, contextlib.closing(self._table) if self._table else contextlib.nullcontext():
             return self._complete()
-
-    def _describe(self) -> Document:
-        context = self._context
-        where = {"name": context.trial_name, "path": context._storage.path if context._storage else context.trial_dir}
-        return {**where, "workers": self._size, "failures": self._failures, "reports": self._reports, **self._latest}
 
     def _complete(self) -> object:
         allowed = self._config.failure_config.max_failures
@@ -90,10 +88,10 @@ class Run:
             except WorkerGroupError as error:
                 for callback in self._callbacks:
                     callback.after_exception(self._told, error.worker_failures)
-                self._failures += 1
-                if 0 <= allowed < self._failures:
+                self._status.note_failure()
+                if 0 <= allowed < self._status.failures:
                     raise
-                say(f"failure {self._failures}: {str(error).splitlines()[0]}")
+                say(f"failure {self._status.failures}: {str(error).splitlines()[0]}")
                 self._size = self._demand.size_beside(self._size)
 
     def _say(self, text: str) -> None:
@@ -102,7 +100,7 @@ class Run:
 
     def _attempt(self) -> bool:
         """Runs one group. Reports whether the training is over, which it is not if the group makes way for a larger one."""
-        self._status.changed()
+        self._status.publisher.changed()
         trainer = self._trainer
         checkpoint = self._record.resume() or trainer.resume_from_checkpoint
         if checkpoint:
@@ -110,7 +108,9 @@ class Run:
         with contextlib.ExitStack() as stack:
             reservation = self._held or stack.enter_context(self._demand.reserve(self._size))
             self._size, self._looked = reservation.size, time.monotonic()
-            group = stack.enter_context(WorkerGroup.start(reservation, trainer.backend_config, self._context, self._config.worker_runtime_env))
+            starting = WorkerGroup._start(self._name, reservation, trainer.backend_config, self._context, self._config.worker_runtime_env)
+            group = stack.enter_context(starting)
+            self._status.note_workers(group.workers)
             shards = trainer.dataset_config.shards(trainer.datasets, self._size, group.workers, group.node_ids)
             events = gather([worker.begin.remote(self._function, checkpoint, own) for worker, own in zip(group.workers, shards, strict=True)])
             further = self._demand.further(group.node_ids) if self._size < self._demand.most else []
@@ -137,9 +137,9 @@ class Run:
         sources = {rank: report.directory for rank, report in enumerate(reports) if report.directory}
         name = next((report.name for report in reports if report.name), None)
         row, checkpoint = self._record.add(reports[0].metrics, partial(_gather_files, group, sources) if sources else None, name)
-        self._reports += 1
-        self._latest = {**self._latest, "metrics": reports[0].metrics, **({"checkpoint": checkpoint.path} if checkpoint else {})}
-        self._status.changed()
+        self._status.note_report(reports[0].metrics, checkpoint.path if checkpoint else None)
+        if self._table is not None:
+            self._table.add(self._status.reports, reports[0].metrics)
         for callback in self._callbacks:
             callback.after_report(self._told, [report.metrics for report in reports], checkpoint)
         return row, checkpoint

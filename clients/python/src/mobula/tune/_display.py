@@ -1,4 +1,4 @@
-"""What an experiment prints: one live table on a terminal, and elsewhere a line for each trial that ends."""
+"""What an experiment prints: one live table on a terminal or in a notebook, and elsewhere a line for each trial that ends."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any, TextIO
 
+from mobula._notebook import LiveTable, in_notebook
 from mobula.tune._analysis import ExperimentAnalysis
 from mobula.tune._errors import headline, summary
 from mobula.tune._plan import Plan
@@ -79,6 +80,7 @@ class Display:
         self._directory, self._total = directory, self._layout.total_samples or total
         self._trials: list[Trial] = []
         self._screen: _Screen | None = None
+        self._table = LiveTable() if in_notebook() and not (self._quiet or self._by_reporter) else None
         self._began = self._shown = time.monotonic()
 
     @contextlib.contextmanager
@@ -86,6 +88,13 @@ class Display:
         """Shows a list of trials while it grows."""
         self._trials = trials
         self._say(f"Results go to {self._directory}")
+        if self._table is not None:
+            try:
+                yield
+            finally:
+                self._draw(self._table)
+                self._table.flush()
+            return
         on_terminal = getattr(sys.stdout, "isatty", bool)() and os.environ.get("TERM") != "dumb"
         if self._quiet or self._by_reporter or not on_terminal or threading.current_thread() is not threading.main_thread():
             yield
@@ -106,6 +115,8 @@ class Display:
         silent_s = time.monotonic() - self._shown
         if self._by_reporter:
             self._report(done=False)
+        elif self._table and silent_s > _REDRAW_S:
+            self._draw(self._table)
         elif self._screen and silent_s > _REDRAW_S:
             rows = max(1, min(self._layout.max_progress_rows, shutil.get_terminal_size().lines - 5))
             self._screen.draw([*self._layout.table(self._trials, rows), self._counts()])
@@ -122,18 +133,25 @@ class Display:
         """Tells of a trial that has ended."""
         if trial.error is not None:
             self._say(f"{shown(trial)} failed: {headline(trial.error)}")
-        elif not (self._quiet or self._screen or self._by_reporter):
+        elif not (self._quiet or self._screen or self._table or self._by_reporter):
             self._say(self._line(trial, "ended"))
 
     def conclude(self, analysis: ExperimentAnalysis) -> None:
         """Prints the outcome, with the failures last."""
         if not self._quiet and (self._screen or self._by_reporter):
             self._report(done=True)
-        self._say(self._counts())
+        if self._table is None:
+            self._say(self._counts())
         if analysis.default_metric and analysis.default_mode and (best := analysis.get_best_trial()):
             self._say(self._line(best, "is the best"))
         if failures := summary(self._trials, self._layout.max_error_rows):
             warn(failures)
+
+    def _draw(self, table: LiveTable) -> None:
+        rows = self._layout._rows(self._trials, self._layout.max_progress_rows)
+        hidden = len(self._trials) + 1 - len(rows)
+        table.show(rows, self._counts() + f". The table leaves out {hidden}." * (hidden > 0))
+        self._shown = time.monotonic()
 
     def _report(self, *, done: bool) -> None:
         if self._reporter.should_report(self._trials, done=done):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import copy
 import itertools
 import os
 import signal
@@ -12,13 +11,12 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from mobula import _cloudpickle
 from mobula._session.status import StatusPublisher
 from mobula.air._config import run_location
 from mobula.air._location import Location
 from mobula.air._storage import write_whole
 from mobula.air._workspace import Workspace
-from mobula.tune import _journal, _snapshot
+from mobula.tune import _journal, _settings, _snapshot
 from mobula.tune._analysis import ExperimentAnalysis
 from mobula.tune._commit import Committer
 from mobula.tune._display import Display
@@ -32,7 +30,6 @@ from mobula.tune._trial import Trial
 from mobula.tune.schedulers import TrialScheduler
 from mobula.tune.search.sample import seed_from
 
-SETTINGS_FILE = "tuner.pkl"
 _TIME = "%Y-%m-%d_%H-%M-%S"
 
 
@@ -50,7 +47,7 @@ def conduct(plan: Plan, resume: Resume | None = None) -> ExperimentAnalysis:
             workspace.finish()
             _journal.recover_checkpoints(location)
             state = _journal.read(location)
-        settings = None if resume else _settings(plan)  # before the searcher is told the space, which some take only once
+        settings = None if resume else _settings.encode(plan)  # before the searcher is told the space, which some take only once
         generator = TrialGenerator(plan, workspace, state)
         snapshots = _snapshot.Snapshots(workspace.directory, plan, generator)
         committer = Committer(workspace, journal, snapshots)
@@ -67,7 +64,7 @@ def conduct(plan: Plan, resume: Resume | None = None) -> ExperimentAnalysis:
         if not resume:
             _begin(workspace, settings)
             journal.begin(state)
-        status = stack.enter_context(status_publisher(plan, location, runner.trials))
+        status = stack.enter_context(status_publisher(plan, location, runner.trials, generator))
         try:
             interrupted = _run_trials(runner, display, status)
             _write_overview(workspace.directory, runner.trials, state.seed if generator.searcher is None else None)
@@ -121,26 +118,11 @@ def _directory(plan: Plan) -> Location:
     return location
 
 
-def _settings(plan: Plan) -> bytes | None:
-    """Returns what ``Tuner.restore`` reads. The space is pickled apart, because restore may be given one instead."""
-    try:
-        space = _cloudpickle.dumps(plan.space)
-    except Exception as e:
-        raise TypeError(f"the search space cannot be sent to trials: {e}") from e
-    run = copy.copy(plan.run)
-    run.storage_path = run.local_dir = run.storage_filesystem = None  # they may hold credentials, and a restore is told where the storage is
-    try:
-        return _cloudpickle.dumps((space, plan.tune, run))
-    except Exception as e:  # of a callback or a searcher, which stay in this process
-        warn(f"the settings cannot be saved, so Tuner.restore will not work for this experiment: {e!r}")
-        return None
-
-
 def _begin(workspace: Workspace, settings: bytes | None) -> None:
-    for earlier in (SETTINGS_FILE, _snapshot.FILE):
+    for earlier in (_settings.FILE, _snapshot.FILE):
         workspace.remove(earlier)
     if settings is not None:
-        write_whole(os.path.join(workspace.directory, SETTINGS_FILE), settings)
+        write_whole(os.path.join(workspace.directory, _settings.FILE), settings)
 
 
 @contextlib.contextmanager

@@ -11,9 +11,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TextIO
 
+from mobula._calls.display_names import name_output
 from mobula.air import Checkpoint, _session
 from mobula.air._metrics import Metrics
 from mobula.air._replace import recover
+from mobula.air._trial_label import trial_label
 from mobula.tune._assignment import Assignment, next_checkpoint, plain
 from mobula.tune._function import FunctionRun
 from mobula.tune._trainable import Trainable
@@ -57,10 +59,11 @@ class TrialHost:
         os.environ["TUNE_ORIG_WORKING_DIR"] = os.getcwd()
 
     def __repr__(self) -> str:
-        return self._name  # what stands before the lines that it prints
+        return self._name
 
     def start(self, trainable: type[Trainable] | Callable[..., object], assignment: Assignment) -> None:
         """Prepares a trial, from its checkpoint if it has one."""
+        name_output(trial_label(assignment.context))
         if assignment.checkpoint is not None:
             recover(assignment.location)
         assignment = self._assignment = self._move_in(assignment)

@@ -153,6 +153,7 @@ def read(directory: Location) -> JournalState:
     except (KeyError, TypeError) as e:
         raise ValueError(f"{directory / FILE} is damaged: {e!r}") from e
     for trial in state.trials.values():
+        trial._curves.goal = state.metric
         _read_files(trial)
     return state
 

@@ -92,10 +92,11 @@ def space_of(space: Space | None) -> Metrics:
 
 
 class Plan:
-    """The arguments of an experiment, checked and with their defaults. origin is a checkpoint from which every new trial starts."""
+    """The arguments of an experiment, checked and with their defaults. ``options`` may have "restore" and "resources_per_trial" of ``run``."""
 
-    def __init__(self, trainable: _registry.Tunable, space: Space | None, tune: TuneConfig, run: RunConfig, origin: Checkpoint | None = None) -> None:
-        self.tune, self.run, self.origin = tune, run, origin
+    def __init__(self, trainable: _registry.Tunable, space: Space | None, tune: TuneConfig, run: RunConfig, options: Metrics | None = None) -> None:
+        self.tune, self.run, self.options = tune, run, options or {}
+        self.origin = Checkpoint(self.options["restore"]) if "restore" in self.options else None  # every new trial starts from it
         self.name = file_name(_registry.name_of(trainable)) or "trial"
         self.trainable = _registry.resolve(trainable)
         self.space = space_of(space)
@@ -118,6 +119,8 @@ class Plan:
             raise ValueError("checkpoint_frequency and checkpoint_at_end need a class with save_checkpoint(); a function reports its checkpoints")
         self.save_at_end = self.can_save and keeping.checkpoint_at_end is not False
         self._output_files = self._outputs()
+        if "resources_per_trial" in self.options:
+            self.trainable = _registry.with_resources(self.trainable, self.options["resources_per_trial"])
 
     @property
     def concurrency(self) -> int | None:

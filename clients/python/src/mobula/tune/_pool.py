@@ -16,6 +16,7 @@ from typing import Any, TypeAlias
 
 import mobula
 from mobula._calls import slow_imports
+from mobula._calls.display_names import named_class
 from mobula._program.capacity import Capacity, Machine, total
 from mobula._program.node_demand import COUNT_MAX, Need, NodeDemand
 from mobula.air import PlacementGroupFactory
@@ -106,7 +107,8 @@ class Pool:
     """Starts processes while the cluster has room for them, and runs the generators that work with them."""
 
     def __init__(self, name: str, most: int | None, runtime_env: Mapping[str, object] | None, imports: tuple[str, ...]) -> None:
-        self._name, self._most, self._runtime_env, self._imports = name, most, runtime_env, imports
+        self._name, self._most, self._runtime_env = name, most, runtime_env
+        self._class: Any = named_class(_host_class(imports), name)
         self._processes: set[Process] = set()
         self._held: dict[str, float] = {}
         self._calls: dict[mobula.ObjectRef[Any], tuple[Process, Steps]] = {}
@@ -163,7 +165,7 @@ class Pool:
         elif resources.bundle_label_selector:
             options["label_selector"] = resources.bundle_label_selector[0]
         try:
-            host = _host_class(self._imports).options(resources=own, runtime_env=self._runtime_env, **options).remote(self._name)
+            host = self._class.options(resources=own, runtime_env=self._runtime_env, **options).remote(self._name)
         except BaseException:
             if group is not None:
                 remove_placement_group(group)

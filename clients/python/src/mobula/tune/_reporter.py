@@ -111,6 +111,12 @@ class CLIReporter(ProgressReporter):
 
     def table(self, trials: list[Trial], rows_max: int) -> list[str]:
         """Returns the lines of the table. If there are too many trials, it shows the running, the failed and the best ones."""
+        rows = self._rows(trials, rows_max)
+        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+        hidden = len(trials) + 1 - len(rows)
+        return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows] + [f"and {hidden} more"] * (hidden > 0)
+
+    def _rows(self, trials: list[Trial], rows_max: int) -> list[tuple[str, ...]]:
         chosen = set(sorted(trials, key=lambda trial: (_ORDER.index(trial.status), self._rank(trial)))[:rows_max])
         listed = [trial for trial in trials if trial in chosen]
         if self.sort_by_metric:
@@ -120,9 +126,7 @@ class CLIReporter(ProgressReporter):
             rows = [part(trial) for trial in listed]
             for title in {title: None for row in rows for title in row}:
                 columns.append([shown(title, 2 * self.max_column_length), *(shown(row.get(title, ""), self.max_column_length) for row in rows)])
-        widths = [max(map(len, column)) for column in columns]
-        lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in zip(*columns, strict=True)]
-        return lines + [f"and {len(trials) - len(listed)} more"] * (len(trials) > len(listed))
+        return list(zip(*columns, strict=True))
 
     def _rank(self, trial: Trial) -> float:
         value = number(trial.last_result, self.metric) if self.metric and self.mode else None

@@ -10,23 +10,25 @@ from typing import Any, Literal, TypedDict, Unpack
 
 from mobula._annotations import read_signature
 from mobula._options import ray_keywords, refuse_attributes, unsupported
-from mobula.air import Checkpoint, CheckpointConfig, FailureConfig, RunConfig, SyncConfig, get_context
+from mobula.air import CheckpointConfig, FailureConfig, RunConfig, SyncConfig, get_context
 from mobula.air._metrics import Metrics
 from mobula.air._storage import StrPath
-from mobula.tune import _journal
+from mobula.tune import _journal, _settings
 from mobula.tune._analysis import ExperimentAnalysis
 from mobula.tune._callback import Callback
 from mobula.tune._errors import TuneError, summary
 from mobula.tune._experiment import conduct
 from mobula.tune._plan import Plan, Resume, Space, TuneConfig, space_of
-from mobula.tune._registry import Resources, Tunable, with_resources
+from mobula.tune._registry import Resources, Tunable
 from mobula.tune._reporter import ProgressReporter
+from mobula.tune._text import warn
 from mobula.tune._trial import Trial
 from mobula.tune.schedulers import TrialScheduler
 from mobula.tune.search import BasicVariantGenerator, Searcher, _space
 from mobula.tune.search.sample import sample_from
 
 _OLD_NAMES = {"repeat": "num_samples", "resources": "resources_per_trial", "trial_resources": "resources_per_trial"}
+_PLACE = ("name", "storage_path", "storage_filesystem", "local_dir")
 _RESUMES = {
     "": Resume(),
     "ERRORED": Resume(errored=True),
@@ -137,28 +139,40 @@ def _conduct(trainable: Tunable | Experiment, name: str | None, options: Metrics
     if unknown := [option for option, value in options.items() if option not in Options.__annotations__ and value is not None]:
         advice = f"an experiment has no option {', '.join(unknown)}; there are {', '.join(sorted(Options.__annotations__))}"
         raise unsupported(", ".join(unknown), advice, error=TypeError)
-    options.update(name=name, checkpoint_config=_checkpoint_config(options), failure_config=_filled(FailureConfig, options))
-    origin = Checkpoint(options["restore"]) if options.get("restore") else None
-    plan = Plan(trainable, options.get("config"), _filled(TuneConfig, options), _filled(RunConfig, options), origin)
-    if options.get("resources_per_trial"):
-        plan.trainable = with_resources(plan.trainable, options["resources_per_trial"])
-    return conduct(plan, _resume(options.get("resume"), plan.run))
+    options = {option: value for option, value in {**options, "name": name}.items() if value is not None}
+    place = _filled(RunConfig, {}, {option: options[option] for option in _PLACE if option in options})
+    resume = _resume(options.get("resume"), place)
+    base = _settings.Settings(options.get("config"), TuneConfig(), RunConfig(checkpoint_config=CheckpointConfig(checkpoint_at_end=False)), {})
+    if resume is not None:
+        try:
+            base = _settings.read(place.storage / str(name), trainable, base.space)
+        except TuneError as e:
+            warn(f"only the options of this call apply, because {e}")
+    options["checkpoint_config"] = _checkpoint_config(base.run.checkpoint_config, options)
+    options["failure_config"] = _filled(FailureConfig, vars(base.run.failure_config), options)
+    run_config = _filled(RunConfig, {**vars(base.run), **dict.fromkeys(_PLACE)}, options)
+    own = base.options | {option: options[option] for option in ("restore", "resources_per_trial") if options.get(option)}
+    return conduct(Plan(trainable, base.space, _filled(TuneConfig, vars(base.tune), options), run_config, own), resume)
 
 
-def _filled(settings: Any, options: Metrics) -> Any:
-    """Returns an instance of a dataclass with those options that are its fields."""
-    return settings(**{field.name: options[field.name] for field in dataclasses.fields(settings) if options.get(field.name) is not None})
+def _filled(settings: Any, defaults: Metrics, options: Metrics) -> Any:
+    """Returns an instance of a dataclass with those options and defaults that are its fields."""
+    values = {**defaults, **options}
+    return settings(**{field.name: values[field.name] for field in dataclasses.fields(settings) if field.name in values})
 
 
-def _checkpoint_config(options: Metrics) -> CheckpointConfig:
-    given = options.get("checkpoint_config") or {}
+def _checkpoint_config(default: CheckpointConfig, options: Metrics) -> CheckpointConfig:
+    given = options.get("checkpoint_config", default)
     fields = dict(given if isinstance(given, Mapping) else vars(given))
     for old, new in (("checkpoint_freq", "checkpoint_frequency"), ("keep_checkpoints_num", "num_to_keep")):
-        if options.get(old):
+        if options.get(old) or (old in options and given is default and old == "checkpoint_freq"):
             fields[new] = options[old]
     if score := options.get("checkpoint_score_attr"):
         fields.update(checkpoint_score_attribute=score.removeprefix("min-"), checkpoint_score_order="min" if score.startswith("min-") else "max")
-    fields["checkpoint_at_end"] = bool(options.get("checkpoint_at_end") or fields.get("checkpoint_at_end"))
+    if given is default:
+        fields["checkpoint_at_end"] = options.get("checkpoint_at_end", default.checkpoint_at_end)
+    else:
+        fields["checkpoint_at_end"] = bool(options.get("checkpoint_at_end") or fields.get("checkpoint_at_end"))
     return CheckpointConfig(**fields)
 
 

@@ -10,6 +10,7 @@ import time
 from dataclasses import dataclass
 
 import mobula
+from mobula._calls.display_names import name_calls
 from mobula.air import PlacementGroupFactory
 from mobula.air._checkpoint import checkpoint_at
 from mobula.air._metrics import Metrics, flatten, lookup
@@ -257,6 +258,8 @@ class Runner:
 
     def _train(self, trial: Trial, run: _Run) -> Steps:
         host, assignment = run.process.host, self._plan.assignment(trial, self._name)
+        name_calls(host, str(trial))
+        trial._curves.goal = self._plan.metric
         started = host.start.remote(self._trainable, assignment)
         self._tell("on_trial_start", trial=trial)
         with contextlib.closing(_files.Logs(trial)) as logs:

@@ -2,48 +2,32 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator, Mapping
-
+from mobula._documents.trials import Row, describe
 from mobula._session.status import Document, StatusPublisher
 from mobula.air._location import Location
-from mobula.air._metrics import flatten, number, sign
+from mobula.air._metrics import flatten, number
+from mobula.tune._generator import TrialGenerator
 from mobula.tune._plan import Plan
 from mobula.tune._trial import Trial, scalars
 
-_ROWS_MAX = 300
-"""More rows than a document holds. The other trials are only counted."""
 
-
-def status_publisher(plan: Plan, location: Location, trials: list[Trial]) -> StatusPublisher:
+def status_publisher(plan: Plan, location: Location, trials: list[Trial], generator: TrialGenerator) -> StatusPublisher:
     """Returns the publisher of an experiment whose list of trials is updated in place."""
-    metric, mode = plan.metric, plan.tune.mode
 
-    def rank(trial: Trial) -> tuple[bool, bool, float]:
-        """Puts the running trials first, and then the best ones."""
-        value = number(trial.last_result, metric) if metric and mode else None
-        return trial.status != Trial.RUNNING, value is None, 0 if value is None else -sign(mode) * value
+    def document() -> Document:
+        listed = describe(trials, plan.metric, plan.tune.mode, lambda trial: number(trial.last_result, plan.metric or ""), _row)
+        return {"name": location.name, "path": location.path, "total": generator.total, **listed}
 
-    def rows() -> Iterator[Document]:
-        for i, trial in enumerate(sorted(reversed(trials), key=rank)):
-            yield _row(trial, metric) if i < _ROWS_MAX else {}
-
-    def describe() -> Document:
-        counts = Counter(trial.status for trial in trials)
-        return {"name": location.name, "path": location.path, "metric": metric, "mode": mode, "counts": counts, "trials": rows()}
-
-    return StatusPublisher("tune", describe, rows="trials")
+    return StatusPublisher("tune", document, rows="trials")
 
 
-def _row(trial: Trial, metric: str | None) -> Document:
-    metrics: Mapping[str, float | None] = scalars(flatten(trial.last_result))
-    if metric and metric in metrics:
-        metrics = {metric: metrics[metric], **metrics}  # only the first metrics are kept
-    return {
+def _row(trial: Trial) -> Row:
+    fields = {
         "id": trial.trial_id,
-        "status": trial.status,
+        "name": str(trial),
+        "log": trial.trial_id,
         "iterations": trial.last_result.get("training_iteration", 0),
         "config": trial.evaluated_params,
-        "metrics": metrics,
         "error": "" if trial.error is None else trial.error,
     }
+    return Row(fields, scalars(flatten(trial.last_result)), trial._curves)

@@ -7,6 +7,7 @@ import os
 from dataclasses import dataclass, field
 from typing import ClassVar
 
+from mobula._documents.curves import Curves
 from mobula._options import refuse_attributes
 from mobula.air import Checkpoint, CheckpointConfig, PlacementGroupFactory
 from mobula.air._keeper import Keeper
@@ -94,10 +95,12 @@ class Trial:
     _series: dict[str, _Series] = field(default_factory=dict)
     _filesystem: object = None  # of remote storage
     _staging: str | None = None  # with remote storage, where the driver writes the files of the trial
+    _curves: Curves = field(default_factory=Curves, init=False)
 
     def note(self, result: Metrics, numbers: dict[str, float]) -> None:
         """Records a result and its ``scalars``."""
         self.last_result = result
+        self._curves.add(result.get("training_iteration"), numbers)
         for name, value in numbers.items():
             series = self._series.get(name)
             if -1e308 < value < 1e308:
@@ -107,7 +110,7 @@ class Trial:
 
     def forget(self) -> None:
         """Drops all results, for a start from the beginning."""
-        self.last_result, self._series = {}, {}
+        self.last_result, self._series, self._curves = {}, {}, Curves(self._curves.goal)
 
     def is_finished(self) -> bool:
         """Reports whether the trial has finished or failed."""

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import dataclasses
-import pickle
 
 from mobula.air import RunConfig
 from mobula.air._location import locate
 from mobula.air._storage import StrPath
-from mobula.tune import _journal
+from mobula.tune import _journal, _settings
 from mobula.tune._analysis import ExperimentAnalysis, ResultGrid
 from mobula.tune._errors import TuneError
-from mobula.tune._experiment import SETTINGS_FILE, conduct
+from mobula.tune._experiment import conduct
 from mobula.tune._plan import Plan, Resume, Space, TuneConfig
 from mobula.tune._registry import Tunable
 
@@ -39,6 +38,7 @@ class Tuner:
             raise TypeError(f"tune_config and run_config must be a TuneConfig and a RunConfig, not {tune_config!r} and {run_config!r}")
         if isinstance(own := getattr(trainable, "run_config", None), RunConfig):
             self._run = _completed(self._run, own)
+        self._options: dict[str, object] = {}  # those of a restored experiment that `tune.run` has started
         self._resume: Resume | None = None
         self._results: ResultGrid | None = None
 
@@ -49,7 +49,7 @@ class Tuner:
             TuneError: a trial needs resources that the cluster does not have, or does not report the metric.
             OSError: the results cannot be written.
         """
-        self._results = ResultGrid(conduct(Plan(self._trainable, self._space, self._tune, self._run), self._resume))
+        self._results = ResultGrid(conduct(Plan(self._trainable, self._space, self._tune, self._run, self._options), self._resume))
         return self._results
 
     def get_results(self) -> ResultGrid:
@@ -65,7 +65,7 @@ class Tuner:
     def can_restore(cls, path: StrPath, storage_filesystem: object = None) -> bool:
         """Reports whether a directory contains an experiment."""
         directory = locate(path, storage_filesystem)
-        return (directory / SETTINGS_FILE).is_file() and bool(_journal.events(directory))
+        return (directory / _settings.FILE).is_file() and bool(_journal.events(directory))
 
     @classmethod
     def restore(
@@ -91,13 +91,10 @@ class Tuner:
         """
         directory = locate(path, storage_filesystem)
         if not cls.can_restore(directory.path, directory.filesystem):
-            raise TuneError(f"{directory} has no experiment to restore: give the directory that has {SETTINGS_FILE} and {_journal.FILE}")
-        try:
-            space, tune, run = pickle.loads((directory / SETTINGS_FILE).read())
-            param_space = pickle.loads(space) if param_space is None else param_space
-        except Exception as e:  # unpickling runs the user's code
-            raise TuneError(f"the settings in {directory / SETTINGS_FILE} cannot be read: {e!r}") from e
-        tuner = cls(trainable, param_space=param_space, tune_config=tune, run_config=run)
+            raise TuneError(f"{directory} has no experiment to restore: give the directory that has {_settings.FILE} and {_journal.FILE}")
+        space, tune, run, options = _settings.read(directory, trainable, param_space)
+        tuner = cls(trainable, param_space=space, tune_config=tune, run_config=run)
+        tuner._options = options
         tuner._run = dataclasses.replace(run, storage_path=directory.parent.path, storage_filesystem=directory.filesystem, name=directory.name)
         tuner._resume = Resume(resume_unfinished, resume_errored, restart_errored)
         return tuner

@@ -10,7 +10,8 @@ from tuning import counting, last, logged, run
 
 import mobula
 from mobula import tune
-from mobula.tune import _snapshot
+from mobula.air._location import locate
+from mobula.tune import _settings, _snapshot
 from mobula.tune.schedulers import ASHAScheduler, HyperBandScheduler
 from mobula.tune.search import BasicVariantGenerator, Repeater
 from mobula.tune.search.optuna import OptunaSearch
@@ -58,6 +59,25 @@ def test_a_failed_trial_stays_goes_on_or_starts_anew(tmp_path, failed, options, 
     (result,) = tuner.fit()
     assert logged(result, "step") == list(range(1, steps + 1)) and result.metrics["iterations_since_restore"] == since
     assert (result.error is None) == bool(options)
+
+
+@pytest.mark.parametrize(("given", "steps", "kept"), [({}, 4, 1), ({"stop": {"step": 5}, "keep_checkpoints_num": 2}, 5, 2)])
+def test_a_resumed_run_keeps_the_settings_that_it_is_not_given(tmp_path, given, steps, kept):
+    def needs_half(config):
+        assert tune.get_context().get_trial_resources().required_resources == {"CPU": 0.5}
+        counting({**config, "steps": 9})
+
+    settings = {"stop": {"step": 4}, "keep_checkpoints_num": 1, "resources_per_trial": {"cpu": 0.5}, "metric": "score", "mode": "max"}
+    with pytest.raises(InterruptedError):
+        run(tmp_path, needs_half, [1, 2, 3], callbacks=[Crash(0)], max_concurrent_trials=1, reuse_actors=True, **settings)
+    analysis = tune.run(needs_half, name="e", storage_path=tmp_path, resume=True, **given)
+    assert last(analysis, "score") == [steps, 2 * steps, 3 * steps] and analysis.best_config == {"x": 3}
+    assert [len(list(Path(trial.path).glob("checkpoint_*"))) for trial in analysis.trials] == [kept] * 3
+
+
+def test_stored_settings_of_format_2_are_read():
+    stored = _settings.read(locate(Path(__file__).parent / "settings_format_2"), counting, None)
+    assert (stored.space, stored.tune.num_samples, stored.options) == ({"x": 1}, 3, {"resources_per_trial": {"cpu": 2}})
 
 
 def test_files_that_were_cut_off_are_passed_over(tmp_path, failed, capsys):
