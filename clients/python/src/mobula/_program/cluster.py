@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal
 
 from mobula._calls.options import HEAD, UNITS
+from mobula._names import split_name
 from mobula._session.ask import ask_state
 from mobula._session.process import check_running, process, session
 from mobula.exceptions import RaySystemError
@@ -219,7 +220,8 @@ def timeline(filename: str | None = None) -> list[dict[str, Any]] | None:
     for t in Listing(None, None, LIMIT_MAX, 30).ask("ListTasks", "tasks", most=SCAN_MAX):
         if not (t.begun_unix_ns and t.ended_unix_ns):
             continue
-        names = t.function.split(".")
+        owner, last = split_name(t.function)
+        names = [split_name(owner)[1], last]
         if t.kind == task_pb2.TEMPLATE_KIND_FUNCTION:
             name, category = t.function, names[-1]
         elif t.kind == task_pb2.TEMPLATE_KIND_ACTOR:

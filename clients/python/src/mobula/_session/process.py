@@ -11,6 +11,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 from mobula import exceptions
+from mobula._names import split_name
 
 if TYPE_CHECKING:
     from mobula._gen import session_pb2, task_pb2
@@ -194,4 +195,4 @@ def running() -> Task | None:
 
 def short_name(name: str) -> str:
     """Returns a function's name without its module and without the functions in which it was defined."""
-    return name.rpartition("<locals>.")[2] if "<locals>." in name else name.rpartition(".")[2]
+    return name.rpartition("<locals>.")[2] if "<locals>." in name else split_name(name)[1]

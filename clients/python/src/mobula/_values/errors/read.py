@@ -7,6 +7,7 @@ from typing import Any
 
 from mobula import exceptions as x
 from mobula._gen import value_pb2 as pb
+from mobula._names import split_name
 from mobula._task_error import EXECUTIONS, TITLES, header, prefix
 from mobula._values import interactive_source
 from mobula._values.errors.legacy import with_reason_from_text
@@ -95,7 +96,7 @@ def _plain(cls: type[x.RayError], v: pb.ErrorValue, begin: str = "") -> Any:
 
 def _task_error(v: pb.ErrorValue) -> x.RayTaskError:
     """Return the RayTaskError of a task that raised, or whose argument's task did."""
-    title = v.function.rpartition(".")[2] or "task"
+    title = split_name(v.function)[1] or "task"
     if not v.chain and v.HasField("cause"):
         inner = from_error_value(v.cause)
         cause = inner.cause if isinstance(inner, x.RayTaskError) else inner
@@ -175,7 +176,7 @@ def _unreadable(v: pb.ErrorValue, failed: Exception) -> BaseException:
 def _interrupted(v: pb.ErrorValue) -> x.RayTaskError:
     """Return the error of a task that was cancelled while it ran, with the place where it was."""
     cause = x.TaskCancelledError(v.task_id.hex() or None, None)
-    title = v.function.rpartition(".")[2] or "task"
+    title = split_name(v.function)[1] or "task"
     return _known(x.RayTaskError(v.function, v.stack, cause, prefix() + title, v.pid), v)  # type: ignore[no-any-return]
 
 

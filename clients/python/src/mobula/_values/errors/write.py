@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 
 from mobula import exceptions as x
 from mobula._gen import value_pb2 as pb
+from mobula._names import split_name
 from mobula._task_error import header
 from mobula._values.errors.pickling import RELATIONS, class_name, pickle_exception
 from mobula._values.errors.text import clip, clip_text, format_exception, one_line
@@ -58,7 +59,7 @@ def pack_exception(
             v.ClearField("cause")
     notes: list[str] = []
     _write_chain(v, exc, notes, store)
-    above = header(title or function.rpartition(".")[2] or "task", v.pid, actor_id, clip_text(actor_repr, 200))
+    above = header(title or split_name(function)[1] or "task", v.pid, actor_id, clip_text(actor_repr, 200))
     v.stack = clip(_headed(above, format_exception(exc)) + "".join(f"(mobula: {n})\n" for n in notes))
     return v.SerializeToString()
 

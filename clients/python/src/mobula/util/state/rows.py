@@ -6,6 +6,7 @@ from typing import Any
 
 from mobula._calls.options import UNITS
 from mobula._gen import state_pb2, task_pb2, value_pb2
+from mobula._names import split_name
 from mobula.util.state.common import ActorState, TaskState
 
 __all__: list[str] = []
@@ -34,7 +35,7 @@ _ERROR_TYPES = {
 
 
 def _short(name: str) -> str:
-    return name.rpartition(".")[2]
+    return split_name(name)[1]
 
 
 def task_name(t: state_pb2.TaskInfo | state_pb2.TaskSummary) -> str:
