@@ -6,7 +6,7 @@ An error names these packages and never the extra, because pip would look for th
 from __future__ import annotations
 
 PACKAGES = {
-    "data": "numpy pandas pillow pyarrow",
+    "data": "numpy pandas pillow pyarrow tqdm",
     "otel": "opentelemetry-api opentelemetry-exporter-otlp-proto-grpc opentelemetry-exporter-otlp-proto-http opentelemetry-sdk requests",
     "rl": "gymnasium numpy threadpoolctl",
 }

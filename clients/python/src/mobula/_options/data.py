@@ -77,6 +77,7 @@ TABLE = Table(
             "checkpoint_config": _CHECKPOINTS,
             "retried_io_errors": Tested("test_retried_io_errors_chooses_what_is_retried"),
             "max_errored_blocks": Tested("test_as_many_failed_tasks_as_allowed_are_left_out"),
+            "enable_fallback_to_arrow_object_ext_type": Tested("test_forbidding_pickled_columns_stops_only_a_program_that_has_some"),
             "enable_progress_bars": Tested("test_a_terminal_shows_a_progress_bar"),
             " ".join(_settings.LOGGING_HINTS): Hint("It only chooses what Ray prints and measures."),
             " ".join(_settings.ENGINE_HINTS): Hint("It only tunes how Ray's engine stores, moves and schedules blocks."),
@@ -100,6 +101,9 @@ TABLE = Table(
         # Where operators run
         "ComputeOptions": {
             "compute concurrency": _WORKERS,
+            "priority": Tested("test_the_priority_of_an_operator_orders_it_within_its_job"),
+            "time_limit": Tested("test_a_time_limit_stops_a_slow_function_but_ignores_a_slow_reader"),
+            "retry_delay retry_delay_max": Tested("test_an_operator_pauses_before_a_retry"),
             "num_cpus num_gpus memory resources accelerator_type label_selector runtime_env scheduling_strategy max_calls max_retries "
             "fallback_strategy retry_exceptions max_restarts max_task_retries max_concurrency ray_remote_args": Tested(
                 "test_the_options_of_tasks_and_actors_reach_the_runtime"

@@ -17,6 +17,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TextIO
 
+from mobula._program.footer import footer
 from mobula._wire.locks import Lock
 from mobula._worker.stdio import MARK
 
@@ -210,7 +211,8 @@ class Printer:
         for err, dedup in self._dedup.items():
             for prefix, line, count in dedup.due(closed):
                 out.append(_line_to(err, prefix, line, count))
-        _write(out)
+        with footer.hidden():
+            _write(out)
 
 
 def _is_json_object(line: str) -> bool:

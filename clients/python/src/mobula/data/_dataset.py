@@ -264,7 +264,7 @@ class Dataset(Writing):
 
     def materialize(self) -> MaterializedDataset:
         """Runs the plan and keeps its blocks in the object store, which spills them to disk if it is full."""
-        return self._keep(Stored(list(self._parts())))
+        return self._keep(Stored(list(self._run(self._plan))))
 
     def iterator(self) -> DataIterator:
         """Returns an iterator over all rows."""

@@ -32,6 +32,7 @@ from mobula.data._io.paths import Paths
 from mobula.data._io.placement import on_this_node
 from mobula.data._io.sql import Connection, SQLDatasource
 from mobula.data._lazy import np, pa
+from mobula.data._progress.tracker import Total
 from mobula.data.context import DataContext
 from mobula.data.datasource import Datasource
 
@@ -245,6 +246,9 @@ class _Range(Source):
 
     def definition(self) -> Definition:
         return Definition(None, (self._count, self._column, self._shape))
+
+    def total(self) -> Total | None:
+        return Total(self._count)
 
     def rows(self) -> int:
         return self._count

@@ -14,6 +14,7 @@ from mobula.data._blocks import columns, formats, tables
 from mobula.data._blocks.formats import Batch, BatchFormat, Row
 from mobula.data._blocks.schema import Schema
 from mobula.data._blocks.tables import Block
+from mobula.data._bundles import RefBundle
 from mobula.data._engine.parts import Part, common_schema, count_rows, with_one_schema
 from mobula.data._engine.plan import Limit, Node, Stored, then
 from mobula.data._engine.relational import aggregated, distinct_values
@@ -26,6 +27,7 @@ from mobula.data._lazy import np, pd
 from mobula.data._summary import AggregationsByType, DatasetSummary, summarize
 from mobula.data.aggregate import Aggregation, Max, Mean, Min, Std, Sum
 from mobula.data.context import DataContext
+from mobula.data.datasource import BlockMetadata
 from mobula.exceptions import RayTaskError
 
 Columns: TypeAlias = str | Sequence[str] | None
@@ -35,7 +37,7 @@ Value: TypeAlias = Any
 
 
 @refuse_attributes(
-    "copy deserialize_lineage get_dataset_id get_stats_summary has_serializable_lineage iter_internal_ref_bundles map_batches_internal "
+    "copy deserialize_lineage get_dataset_id get_stats_summary has_serializable_lineage map_batches_internal "
     "serialize_lineage to_daft to_dask to_mars to_modin to_random_access_dataset to_spark"
 )
 class Results(Iteration):
@@ -58,20 +60,25 @@ class Results(Iteration):
         run = Run(self.context, [(node.name, node.compute) for node in plan.walk()])
         if plan.inputs or isinstance(plan, Read):  # to read stored blocks leaves the figures of the run that made them
             self._stats = run.stats
-        with run.status, closing(run):
-            try:
-                yield run
-            except RayTaskError as error:
+        run.progress.name, run.progress.last_node = self._name, plan
+        try:
+            yield run
+        except BaseException as error:
+            run.close(None if isinstance(error, GeneratorExit) else error)
+            if isinstance(error, RayTaskError):
                 raise error.with_traceback(None) from None  # its text has the program's lines; the engine's would bury them
+            raise
+        run.close()
 
     def _run(self, plan: Node) -> Generator[Part, None, None]:
         with self._running(plan) as run:
-            for part in plan.parts(run):
-                run.erase_progress()
-                yield part
+            yield from plan.parts(run)
 
     def _parts(self) -> Generator[Part, None, None]:
-        return self._run(self._plan)
+        with self._running(self._plan) as run:
+            for part in self._plan.parts(run):
+                with run.progress.paused():
+                    yield part
 
     def _all_parts(self, limit: int | None = None) -> list[Part]:
         """Runs the plan, and returns all blocks or the first rows with one schema."""
@@ -114,9 +121,17 @@ class Results(Iteration):
 
     def to_arrow_refs(self) -> list[mobula.ObjectRef[Batch]]:
         """Returns the ref of an Arrow table for each block."""
-        return [part.ref if part.is_plain else _converted.remote(part, "pyarrow", None) for part in self._all_parts()]
+        return [_table_ref(part) for part in self._all_parts()]
 
     get_internal_block_refs = to_arrow_refs
+
+    def iter_internal_ref_bundles(self) -> Iterator[RefBundle]:
+        """Runs the plan, and yields the ref of each block with its rows and bytes. It fetches no block."""
+        with closing(self._parts()) as parts:
+            for part in parts:
+                metadata = BlockMetadata(num_rows=part.rows, size_bytes=part.nbytes, schema=part.schema)
+                # A pool of this run may hold every CPU until the reader has fetched the block.
+                yield RefBundle(((_table_ref(part.counted(), num_cpus=0), metadata),), part.schema)
 
     def to_pandas_refs(self) -> list[mobula.ObjectRef[Batch]]:
         """Returns the ref of a DataFrame for each block."""
@@ -131,12 +146,12 @@ class Results(Iteration):
         rows = self._plan.rows()
         if rows is not None:
             return rows
-        counts = self._collect(then(self._plan, [Step("Count", _count, light=True)]))
+        counts = self._collect(then(self._plan, [Step("Count", _count, light=True, summarizes=True)]))
         return builtins.sum(row["rows"] for row in formats.to_rows(counts))
 
     def size_bytes(self) -> int:
         """Runs the plan, and returns the size of its blocks."""
-        return builtins.sum(part.nbytes for part in self._parts())
+        return builtins.sum(part.nbytes for part in self._run(self._plan))
 
     def schema(self, fetch_if_missing: bool = True) -> Schema | None:
         """Returns the columns and their types, or None if they are unknown. It may run the plan up to the first row."""
@@ -215,6 +230,11 @@ class Results(Iteration):
         return self._total(on, lambda name: Std(name, ddof, ignore_nulls))
 
 
+def _table_ref(part: Part, **options: float) -> mobula.ObjectRef[Batch]:
+    ref: mobula.ObjectRef[Batch] = part.ref if part.is_plain else _converted.options(**options).remote(part, "pyarrow", None)
+    return ref
+
+
 def _rows_of(parts: Iterable[Part]) -> list[Row]:
     return [row for part in parts if part.rows for row in formats.to_rows(part.load())]
 
@@ -236,3 +256,4 @@ def _convert(part: Part, batch_format: BatchFormat, column: str | None) -> Batch
 
 
 _converted: Any = mobula.remote(_convert)
+_converted._function_name = "ConvertBlock"

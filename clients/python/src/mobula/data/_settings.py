@@ -124,7 +124,6 @@ FIXED_SETTINGS: Mapping[str, Mapping[str, tuple[object, ...]]] = {
         "custom_execution_callback_classes": (),
         "delta_config": (),
         "enable_arrow_backed_pandas_conversion": (False,),
-        "enable_fallback_to_arrow_object_ext_type": (None, True),
         "enforce_schemas": (False,),
         "iceberg_config": (),
         "lance_config": (),

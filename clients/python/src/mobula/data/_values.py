@@ -31,8 +31,9 @@ def _stored(blocks: Iterable[Block], count: int | None = None) -> MaterializedDa
     if count is not None:
         whole = tables.concat(list(blocks))
         blocks = tables.split(whole, max(1, min(count, len(whole))))
-    block_bytes = Run(DataContext.get_current()).block_bytes
-    return MaterializedDataset(Stored([Part.put(piece) for block in blocks for piece in tables.split_bytes(block, block_bytes)]))
+    run = Run(DataContext.get_current())
+    blocks = blocks if run.allows_pickles else map(tables.without_pickles, blocks)
+    return MaterializedDataset(Stored([Part.put(piece) for block in blocks for piece in tables.split_bytes(block, run.block_bytes)]))
 
 
 def _several(values: Any) -> Sequence[Any]:

@@ -24,6 +24,7 @@ from mobula.data._io.sink import FileSink, WriteOptions, one_row_per_file
 from mobula.data._io.sql import Connection, SQLDatasink
 from mobula.data._io.write_nodes import OrderColumns, Rewrite, WriteAfterFirstBlock
 from mobula.data._lazy import pa
+from mobula.data._progress.meter import Intake
 from mobula.data._results import Results
 from mobula.data.datasource import Datasink, WriteResult
 
@@ -66,7 +67,7 @@ class Writing(Results):
 
             CheckpointedWrite(self.context, plan, datasink, compute, self._running).run()
             return
-        step = Step(name, partial(_write, datasink), datasink.min_rows_per_write or 0, light=type(datasink) is FileSink)
+        step = Step(name, partial(_write, datasink), datasink.min_rows_per_write or 0, light=type(datasink) is FileSink, summarizes=True)
         if isinstance(datasink, FileSink):
             datasink.set_retried_errors(self.context.retried_io_errors)
             if not datasink.begin():
@@ -218,7 +219,7 @@ def _write(sink: Datasink[T], blocks: Iterable[Block], context: TaskContext) -> 
             schemas.append(schema)
         return block
 
-    filled = map(counted, filter(len, RESIZE.apply(blocks, context)))
+    filled = map(counted, filter(len, Intake.regrouped(blocks, RESIZE.apply(blocks, context))))
     if (first := next(filled, None)) is not None:
         returned = sink.write(chain([first], filled), context)
         yield formats.from_batch({"task": columns.pickled([WriteResult(rows, size, [returned])]), "schemas": columns.pickled([schemas])})

@@ -65,7 +65,7 @@ class ExecutionOptions(Settings):
         resource_limits: the maximum CPUs and GPUs of one stage, and the maximum bytes that are buffered between all stages.
         exclude_resources: the cluster resources that the run leaves to other work.
         preserve_order: has no effect. Rows always keep their order.
-        verbose_progress: has no effect. The progress bar is always one line.
+        verbose_progress: has no effect. Each stage always has a line of progress.
     """
 
     resource_limits: ExecutionResources = field(default_factory=ExecutionResources)
@@ -91,10 +91,11 @@ class DataContext(Settings):
         target_max_block_size: the size in bytes at which a task's output is split into blocks. A small object store lowers it.
         max_errored_blocks: how many tasks of a run may raise an exception. Their rows are dropped. -1 means no limit.
         enable_auto_log_stats: whether each run ends by printing its `Dataset.stats` to standard error.
-        enable_progress_bars: whether a run that takes more than a second shows its progress, if standard error is a terminal.
+        enable_progress_bars: whether a long run shows its progress on standard error or in a notebook.
         checkpoint_config: lets a write that runs again skip the rows that it has written. A dict of its arguments is accepted too.
         retried_io_errors: an error of a file system is retried if its message or the name of its class contains one of these texts.
             A reader uses the list that is current when it is created.
+        enable_fallback_to_arrow_object_ext_type: if it is False, values that fit no type of Arrow raise TypeError instead of being pickled.
     """
 
     target_max_block_size: int | None = 16 << 20
@@ -104,6 +105,7 @@ class DataContext(Settings):
     enable_progress_bars: bool = True
     checkpoint_config: CheckpointConfig | None = None
     retried_io_errors: list[str] = field(default_factory=lambda: list(TRANSIENT_ERRORS))
+    enable_fallback_to_arrow_object_ext_type: bool | None = None
 
     _OWNER = "DataContext"
     _current: ClassVar[DataContext | None] = None

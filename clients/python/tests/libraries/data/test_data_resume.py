@@ -35,7 +35,6 @@ from mobula.data.expressions import col, random
 pytestmark = pytest.mark.usefixtures("node")
 
 ROWS = 6
-SAMPLE = Path(__file__).parent / "checkpoint_format_1"
 
 
 @pytest.fixture(scope="module")
@@ -438,8 +437,9 @@ def write_sample(job, name, **config):
     ds.write_parquet(name, filesystem=filesystem)
 
 
-def test_the_stored_sample_of_format_1_resumes(job, monkeypatch):
-    shutil.copytree(SAMPLE, job.folder, dirs_exist_ok=True)
+@pytest.mark.parametrize("version", [1, 2])
+def test_the_stored_sample_of_each_format_resumes(job, monkeypatch, version):
+    shutil.copytree(Path(__file__).parent / f"checkpoint_format_{version}", job.folder, dirs_exist_ok=True)
     monkeypatch.setenv("MOBULA_SUBMISSION_UID", "sample")
     for name, ids in {"complete": [0, 1], "integers": list(range(ROWS)), "texts": list("abcdef")}.items():
         write_sample(job, name, checkpoint_version="later")
@@ -447,6 +447,16 @@ def test_the_stored_sample_of_format_1_resumes(job, monkeypatch):
         assert job.column() == ids
     assert job.calls() == ["4", "5", "e", "f"]
     for path in job.checkpoint.glob("*/*.marker"):
-        path.write_bytes(path.read_bytes().replace(b"checkpoint 1\n", b"checkpoint 2\n"))
-    with pytest.raises(CheckpointError, match="has format 2"):
+        path.write_bytes(path.read_bytes().replace(b"checkpoint 2\n", b"checkpoint 3\n"))
+    with pytest.raises(CheckpointError, match="has format 3"):
         write_sample(job, "complete")
+
+
+def test_a_checkpoint_is_compared_under_the_rules_that_made_it(job, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr("mobula.data._resume.write.RULES", 1)
+        job.interrupt()
+    with pytest.raises(CheckpointMismatchError, match="weights"):
+        job.run(weights=(2,))
+    job.run()
+    assert job.column() == list(range(ROWS)) and len(job.calls()) == ROWS

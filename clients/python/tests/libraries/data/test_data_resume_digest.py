@@ -3,10 +3,12 @@
 import collections
 import functools
 import http
+import json
 import re
 import subprocess
 import sys
 import types
+from pathlib import Path
 
 import numpy as np
 import pandas as pd
@@ -167,3 +169,27 @@ def test_equal_values_have_one_digest_and_different_values_have_two(node):
     for number, values in enumerate(zip(values_with(1), values_with(1), values_with(2), strict=True)):
         first, same, other = (Hasher([]).digest(value) for value in values)
         assert first == same != other, number
+
+
+@pytest.mark.parametrize("kinds", ["plain scikit_learn", pytest.param("torch_modules tokenizers", marks=pytest.mark.extended)])
+def test_a_model_has_one_digest_in_every_process_until_it_changes(kinds):
+    command = [sys.executable, Path(__file__).with_name("fitted_models.py"), *kinds.split()]
+    one, other = (json.loads(subprocess.check_output(command, env=environment(PYTHONHASHSEED=seed, OMP_NUM_THREADS="1"))) for seed in "12")
+    assert one == other
+    assert [name for name, (first, same, changed) in one.items() if not first == same != changed] == []
+
+
+def test_state_that_only_resembles_that_of_a_process_is_compared():
+    words = [f"w{n}" for n in range(100)]
+    pairs = [
+        ({"a": 0, "b": 1}, {"b": 1, "a": 0}),
+        ({word: at for at, word in enumerate(words)}, {word: at for at, word in enumerate(reversed(words))}),
+        ("starts at 0x10000000", "starts at 0x20000000"),
+        *((types.SimpleNamespace(**{name: 2**47}), types.SimpleNamespace(**{name: 2**47 + 16})) for name in ("pid", "_stop_words_id", "address")),
+    ]
+    assert [one for one, other in pairs if Hasher([]).digest(one) == Hasher([]).digest(other)] == []
+
+
+def test_the_first_rules_still_give_the_digests_of_format_1():
+    value = [types.SimpleNamespace(b={1, 2}, a="<x at 0x7f0000000000>"), {str(n): 99 - n for n in range(100)}]
+    assert Hasher([], rules=1).digest(value) == "a612ab68ea07563ca0697974df9471ef"

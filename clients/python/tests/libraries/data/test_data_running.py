@@ -1,8 +1,7 @@
 """How plans run: lazily, in pools, within their resources, and through failures."""
 
 import asyncio
-import contextlib
-import io
+import functools
 import os
 import re
 import signal
@@ -18,9 +17,8 @@ from support.eventually import eventually
 
 import mobula
 from mobula import data
-from mobula.data._engine import progress
 from mobula.data.expressions import col
-from mobula.util.state import list_actors
+from mobula.util.state import list_actors, list_tasks
 
 pytestmark = pytest.mark.usefixtures("node")
 
@@ -248,38 +246,31 @@ def test_a_mistake_is_named(mistake, words):
         mistake(data.range(1))
 
 
-@pytest.mark.parametrize("enabled", [True, False])
-def test_a_terminal_shows_a_progress_bar(enabled, tmp_path, monkeypatch):
-    class Terminal(io.StringIO):
-        def isatty(self):
-            return True
-
-        def write(self, text):
-            if "1/2 tasks" in text:
-                (tmp_path / "shown").touch()
-            return super().write(text)
-
-    def wait_for_the_bar(row):
-        while enabled and row["item"] and not (tmp_path / "shown").exists():
-            threading.Event().wait(0.01)
-        return row
-
-    monkeypatch.setattr(progress, "_DELAY_S", 0)
-    monkeypatch.setenv("TERM", "xterm")
-    plan = data.from_items(range(2)).map(wait_for_the_bar)
-    plan.context.enable_progress_bars = enabled
-    with contextlib.redirect_stderr(Terminal()) as terminal:
-        assert len(plan.take_all()) == 2
-    shown = terminal.getvalue()
-    if enabled:
-        assert re.search(r"\[#{10}-{10}\] 1/2 tasks, 1 rows, \d+ s: Map\(wait_for_the_bar\)", shown) and shown.endswith("\r\x1b[K")
-    else:
-        assert shown == ""
-
-
 def test_a_setting_that_is_a_hint_is_accepted_and_a_misspelt_one_is_refused():
     context = data.DataContext()
     context.use_polars, context.checkpoint_config, context.execution_options.locality_with_output = True, None, True
     context.use_streaming_executor = context.optimize_fuse_stages = True  # as programs for earlier versions of Ray do
     with pytest.raises(ValueError, match=r"DataContext.max_error_blocks.*--libraries=ray"):
         context.max_error_blocks = 1
+
+
+def test_blocks_are_listed_with_their_sizes(same):
+    stored = data.from_numpy([np.arange(2), np.arange(1)])
+    for plan in stored, stored.map_batches(same, concurrency=1, num_cpus=4):
+        found = [(each.metadata[0].num_rows, each.size_bytes(), len(mobula.get(each.block_refs[0]))) for each in plan.iter_internal_ref_bundles()]
+        assert found == [(2, 16, 2), (1, 8, 1)]
+
+
+def test_listings_and_errors_name_the_operator():
+    def divide(batch, by):
+        return 1 / by
+
+    class Divide:
+        def __call__(self, batch):
+            return 1 / 0
+
+    for fn, name in (functools.partial(divide, by=0), "MapBatches(divide)->Filter((item < 0.5))"), (Divide, "MapBatches(Divide).run"):
+        with pytest.raises(ZeroDivisionError) as raised:
+            data.from_items([1]).map_batches(fn).filter(col("item") < 0.5).take_all()
+        assert f"{name}()" in str(raised.value) and "run_steps" not in str(raised.value)
+        assert list_tasks(filters=[("func_or_class_name", "=", name)])

@@ -36,3 +36,17 @@ def test_an_attribute_that_ray_does_not_have_gives_one_warning(caplog):
 def test_a_refused_setting_cannot_be_changed_in_place():
     with pytest.raises(AttributeError, match=r"write_file_retry_on_errors.*--libraries=ray"):
         data.DataContext().write_file_retry_on_errors.append("timeout")
+
+
+def test_forbidding_pickled_columns_stops_only_a_program_that_has_some(node, tmp_path):
+    (tmp_path / "mixed.json").write_text('{"a": 1}\n{"a": "x"}\n')
+    with data.DataContext.current(data.DataContext(enable_fallback_to_arrow_object_ext_type=False)):
+        cities = data.from_items([{"city": "Oslo"}, {"city": "Lima"}])
+        cities.map(lambda row: row).groupby("city").count().write_csv(tmp_path / "out")
+        for run in (
+            lambda: data.from_items([{"a": object()}]),
+            cities.map(lambda row: {"a": object()}).count,
+            data.read_json(tmp_path / "mixed.json").count,
+        ):
+            with pytest.raises(TypeError, match="column 'a' has values that fit no type of Arrow"):
+                run()

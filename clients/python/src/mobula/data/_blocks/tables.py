@@ -169,3 +169,11 @@ def compact(blocks: list[Block]) -> Block:
     """
     joined = concat(blocks, mixed=True)
     return joined.combine_chunks() if len(blocks) > 4 else joined
+
+
+def without_pickles(block: Block) -> Block:
+    """Returns the block. Raises TypeError if it has a column of pickled objects."""
+    for field in block.schema:
+        if columns.special(field.type) == columns.OBJECT:
+            raise TypeError(f"column {field.name!r} has values that fit no type of Arrow, and enable_fallback_to_arrow_object_ext_type is False")
+    return block

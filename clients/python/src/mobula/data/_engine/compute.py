@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
-from mobula._calls.options import check_actor, check_task
+from mobula._calls.options import check_actor, check_method_call, check_task
 from mobula._options import ray_keywords
 from mobula.data._arguments import check_count, check_known
 
@@ -74,6 +74,10 @@ class ComputeOptions(TypedDict, total=False):
     max_calls: int | None
     max_retries: int | None
     retry_exceptions: bool | list[type[BaseException]]
+    retry_delay: float | None
+    retry_delay_max: float | None
+    time_limit: float | None
+    priority: int | None
     max_restarts: int | None
     max_task_retries: int | None
     max_concurrency: int | None
@@ -99,7 +103,11 @@ class Compute:
                 options.pop("max_concurrency", None)
             elif strategy.enable_true_multi_threading and strategy.max_concurrent_calls_per_actor:
                 options["max_concurrency"] = strategy.max_concurrent_calls_per_actor
-            check_actor(options, in_options=False)
+            if options.pop("time_limit", None) is not None:
+                raise ValueError(f"{operator} runs in actors, which cannot have a time_limit: use a function that runs in tasks")
+            of_actors, of_calls = split_pool_options(options)
+            check_actor(of_actors, in_options=False)
+            check_method_call(of_calls, is_generator=True)
         elif is_class:
             raise ValueError(f"{operator} runs a class in actors: give concurrency=n or compute=ActorPoolStrategy(...)")
         else:
@@ -119,6 +127,12 @@ class Compute:
 
 
 DEFAULT = Compute()
+
+
+def split_pool_options(options: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Returns the options of a pool's actors, and those of their calls."""
+    of_calls = {name: options[name] for name in ("retry_exceptions", "retry_delay", "retry_delay_max") if name in options}
+    return {name: value for name, value in options.items() if name not in of_calls}, of_calls
 
 
 def _strategy(compute: object, concurrency: int | tuple[int, ...] | None, is_class: bool) -> TaskPoolStrategy | ActorPoolStrategy:

@@ -31,6 +31,7 @@ from mobula.data._engine.stage import run_stage
 from mobula.data._engine.stats import StageStats
 from mobula.data._engine.task import Step
 from mobula.data._lazy import np, pa
+from mobula.data._progress.tracker import Forecast, Total
 
 Assign: TypeAlias = Callable[[Block, int], Iterable[Block]]
 """Gives the rows of a block for each partition in turn. It is told the number of the block's first row in the input."""
@@ -49,6 +50,7 @@ class Exchange:
 
     def __init__(self, run: Run, node: Node, deciding: Sequence[Deciding] = ()) -> None:
         self._run, self._name = run, node.name
+        run.progress.last_node = None
         self._deciding: Sequence[Deciding | None] = deciding or [None] * len(node.inputs)  # of each input, until it is cut into shards
         self._stats = StageStats(f"{node.name}: input")
         self.sides = [deque(with_one_schema(list(self._holding(source.parts(run))))) for source in node.inputs]
@@ -114,7 +116,8 @@ class Exchange:
             shards[0] = list(map(list, self.sides))
         else:
             for at, (side, assign, deciding) in enumerate(zip(self.sides, assigns, self._deciding, strict=True)):
-                for part in self._holding(run_stage(self._run, f"{self._name}: partition", self._cuts(side, assign, deciding), ())):
+                cuts, forecast = self._cuts(side, assign, deciding), Forecast(total=partial(Total, count_rows(side)))
+                for part in self._holding(run_stage(self._run, f"{self._name}: partition", cuts, (), forecast=forecast)):
                     shards[part.partition][at].append(replace(part, partition=0))
             self._deciding = [None] * len(self.sides)  # the origin of a shard has the layout, and is verified when the shard is loaded
         while shards:
@@ -122,7 +125,8 @@ class Exchange:
 
     def finish(self, combine: Callable[..., Block], sides: Sequence[Sequence[Part]], rows: int | None = None, *, one_block: bool = False) -> Work:
         """Returns the work that calls a function with a partition's block of each input."""
-        return Work(partial(_finish, combine, self._deciding, sides, self.empty, None if one_block else self._run.block_bytes), rows)
+        share = sum(map(count_rows, sides)) / max(1, self._stats.rows)
+        return Work(partial(_finish, combine, self._deciding, sides, self.empty, None if one_block else self._run.block_bytes), rows, share=share)
 
 
 def _most_frequent(keys: Block) -> int:
@@ -203,6 +207,9 @@ class ByKey(Producer):
         self._combine, self._partitions, self._exact, self._bounds = combine, partitions, exact, bounds
         self._splits_keys, self._needs_order = splits_keys, needs_order
         self._deciding: list[Deciding] = [_all_columns if has_states else order.keys for order in self._orders]
+
+    def planned_total(self, run: Run) -> Total | None:
+        return self.inputs[0].total(run) if self._combine == self._orders[0].sort else None
 
     def offer(self, run: Run, steps: Sequence[Step]) -> Iterable[Work] | None:
         return None if any(step.batch_rows for step in steps) else self.work(run)  # how many rows a partition gives is not known

@@ -21,6 +21,7 @@ from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import Compute, ComputeOptions
 from mobula.data._engine.task import Step, TaskContext, Unit
 from mobula.data._lazy import is_instance, np, pa
+from mobula.data._progress.meter import Intake
 
 _AWAITED_MAX = 16
 """How many calls of an async function a task has under way."""
@@ -47,7 +48,7 @@ class Function:
         if not callable(fn) or (isinstance(fn, type) and "__call__" not in dir(fn)):
             raise TypeError(f"{operator} needs a function, or a class with __call__, not {fn!r}")
         options = dict(given)
-        self.name = f"{operator.title().replace('_', '')}({getattr(fn, '__name__', type(fn).__name__)})"
+        self.name = f"{operator.title().replace('_', '')}({_name_of(fn)})"
         self._args, self._kwargs = tuple(options.pop("fn_args", None) or ()), options.pop("fn_kwargs", None) or {}
         args, kwargs = tuple(options.pop("fn_constructor_args", None) or ()), options.pop("fn_constructor_kwargs", None) or {}
         if (args or kwargs) and not isinstance(fn, type):
@@ -76,6 +77,10 @@ class Function:
         fn, args, kwargs = self.prepare(), self._args, self._kwargs
         results = (fn(each, *args, **kwargs) for each in inputs)  # not map(), which a StopIteration of the function would end in silence
         return awaited(results) if is_async(fn) else results
+
+
+def _name_of(fn: object) -> str:
+    return str(getattr(fn, "__name__", None) or (_name_of(fn.func) if isinstance(fn, partial) else type(fn).__name__))
 
 
 def is_async(fn: Callable[..., Any]) -> bool:
@@ -134,12 +139,16 @@ def map_batches(
 ) -> Iterator[Block]:
     """Calls a function for each batch."""
     trips: deque[RoundTrip] = deque()  # of the calls under way
+    lengths: deque[int] = deque()
+    tally = Intake.take_tally(blocks)
 
     def begin(block: Block) -> Batch:
         trips.append(RoundTrip(block, batch_format, writable=writable))
+        lengths.append(len(block))
         return trips[-1].batch
 
     for result in function.results(map(begin, tables.by_rows(blocks, size))):
+        tally.add(0 if isinstance(result, Iterator) else lengths.popleft())
         for batch in result if isinstance(result, Iterator) else [result]:
             try:
                 block = trips[0].result(batch)
@@ -147,6 +156,7 @@ def map_batches(
                 raise ValueError(f"{function.name} did not return a batch: {error}") from None
             # A small block waits for others, and must not keep its input in the object store's memory meanwhile.
             yield tables.detached(block) if block.nbytes < context.block_bytes // 2 else block
+        tally.add(lengths.popleft() if isinstance(result, Iterator) else 0)  # A generator works while it is read.
         trips.popleft()
 
 
@@ -154,17 +164,22 @@ def map_groups(
     function: Function, keys: Sequence[str], batch_format: BatchFormat, writable: bool, blocks: Iterable[Block], context: TaskContext
 ) -> Iterator[Block]:
     """Calls a function for each group of a partition."""
+    return map_batches(function, None, batch_format, writable, Intake.regrouped(blocks, _groups(keys, blocks)), context)
+
+
+def _groups(keys: Sequence[str], blocks: Iterable[Block]) -> Iterator[Block]:
     block = tables.concat(list(blocks))
     if len(block):
-        yield from map_batches(function, None, batch_format, writable, Groups(block, keys).each(block), context)
+        yield from Groups(block, keys).each(block)
 
 
 def map_rows(function: Function, flatten: bool, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
     """Calls a function for each row. It returns a row, or with ``flatten`` any number."""
     count = 1  # grows as far as the size of the rows allows
+    tally = Intake.take_tally(blocks)
     for given in blocks:
         sources: list[int] = []
-        rows = _checked_rows(function.name, function.results(formats.to_rows(given)), flatten, sources)
+        rows = _checked_rows(function.name, tally.each_row(function.results(formats.to_rows(given))), flatten, sources)
         while some := list(islice(rows, count)):
             block = roundtrip.from_rows(some, given, sources)
             sources.clear()
@@ -186,8 +201,9 @@ def _checked_rows(name: str, results: Iterable[Any], flatten: bool, sources: lis
 
 def filter_rows(function: Function, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
     """Keeps the rows for which a function is true."""
+    tally = Intake.take_tally(blocks)
     for block in blocks:
-        kept = [at for at, keep in enumerate(function.results(formats.to_rows(block))) if keep]
+        kept = [at for at, keep in enumerate(tally.each_row(function.results(formats.to_rows(block)))) if keep]
         yield tables.take(block, np.array(kept, np.int64))
 
 

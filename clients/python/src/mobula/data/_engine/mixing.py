@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from mobula.data._engine.parts import Part
 from mobula.data._engine.plan import Node
 from mobula.data._engine.run import Run
+from mobula.data._progress.tracker import Total, combined
 
 
 class MixStoppingCondition(enum.StrEnum):
@@ -28,6 +29,9 @@ class Mix(Node):
         self._weights = [1.0] * len(sources) if weights is None else list(weights)
         if len(self._weights) != len(sources) or not all(0 < weight < math.inf for weight in self._weights):
             raise ValueError(f"weights must have a positive number for each of the {len(sources)} datasets, not {weights}")
+
+    def planned_total(self, run: Run) -> Total | None:
+        return None if self._stopping == MixStoppingCondition.STOP_ON_SHORTEST else combined([source.total(run) for source in self.inputs])
 
     def parts(self, run: Run) -> Iterator[Part]:
         streams, rows = {at: source.parts(run) for at, source in enumerate(self.inputs)}, [0] * len(self.inputs)

@@ -106,13 +106,14 @@ class Work:
     """What makes blocks when a task calls it. ``rows`` is how many it will make, if that is known; it is best run where ``near`` lies.
 
     If it is not ``repeatable``, a second call may make other rows, and a task that resumes verifies the rows that it skips.
-    ``make`` may give a `Layout` before its blocks.
+    ``make`` may give a `Layout` before its blocks. ``share`` estimates its part of the stage's whole input, and is 0 if that is not known.
     """
 
     make: Callable[[], Iterable[Block]]
     rows: int | None = None
     near: mobula.ObjectRef[Any] | None = None
     repeatable: bool = True
+    share: float = 0.0
 
 
 def gather(parts: Sequence[Part]) -> Block:

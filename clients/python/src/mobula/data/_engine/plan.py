@@ -14,6 +14,7 @@ from mobula.data._engine.run import Run
 from mobula.data._engine.stage import run_stage
 from mobula.data._engine.task import Step, first_rows
 from mobula.data._lazy import pa
+from mobula.data._progress.tracker import Forecast, Total, combined
 
 
 class Node:
@@ -38,6 +39,15 @@ class Node:
     def rows(self) -> int | None:
         """Returns the number of rows, if it is known without a run."""
         return None
+
+    def total(self, run: Run) -> Total | None:
+        """Returns how many rows the node is expected to give in a run. It is called on any thread, and never waits."""
+        tracker = run.progress.tracker_of(self)
+        return tracker.output() if tracker else self.planned_total(run)
+
+    def planned_total(self, run: Run) -> Total | None:
+        """Is `total` for a node that has no stage of its own, or none yet. By default a node gives as many rows as its first input."""
+        return self.inputs[0].total(run) if self.inputs else None
 
     def schema(self) -> pa.Schema | None:
         """Returns the schema, if it is known without a run."""
@@ -76,7 +86,7 @@ class Producer(Node):
         return self.work(run)
 
     def parts(self, run: Run) -> Iterator[Part]:
-        return run_stage(run, self.name, bundled(self.work(run), 0), (), self.compute)
+        return run_stage(run, self.name, bundled(self.work(run), 0), (), self.compute, Forecast(self, partial(self.planned_total, run)))
 
 
 def loading(parts: Sequence[Part]) -> Work:
@@ -112,6 +122,9 @@ class Stored(Node):
     def parts(self, run: Run) -> Iterator[Part]:
         return iter(self.stored)
 
+    def planned_total(self, run: Run) -> Total | None:
+        return Total(self.rows())
+
     def rows(self) -> int:
         return count_rows(self.stored)
 
@@ -134,7 +147,11 @@ class Map(Node):
             work = list(loads) if isinstance(source, Stored) else loads
         else:
             name = f"{source.name}->{name}".removesuffix("->")
-        return run_stage(run, name, bundled(work, max(step.batch_rows for step in self.steps)), self.steps, self.compute)
+        forecast = Forecast(self, partial(source.total, run))
+        return run_stage(run, name, bundled(work, max(step.batch_rows for step in self.steps)), self.steps, self.compute, forecast)
+
+    def planned_total(self, run: Run) -> Total | None:
+        return self.inputs[0].total(run) if all(step.keeps_rows for step in self.steps) else None
 
     def shortened(self, rows: int) -> Node:
         at = len(self.steps)
@@ -172,6 +189,10 @@ class Limit(Node):
         if part:
             yield part.slice(0, missing)
 
+    def planned_total(self, run: Run) -> Total | None:
+        total = self.inputs[0].total(run) or Total(self._limit, True)
+        return total._replace(rows=min(total.rows, self._limit))
+
     def rows(self) -> int | None:
         rows = self._source.rows()
         return None if rows is None else min(rows, self._limit)
@@ -198,6 +219,9 @@ class Union(Node):
         for source in self.inputs:
             for part in source.parts(run):
                 yield part.with_schema(schema) if schema and unify.holds(schema, part.schema) else part
+
+    def planned_total(self, run: Run) -> Total | None:
+        return combined([source.total(run) for source in self.inputs])
 
     def schema(self) -> pa.Schema | None:
         schemas = [source.schema() for source in self.inputs]

@@ -30,7 +30,7 @@ def aggregated(source: Node, keys: Sequence[str], aggregations: Sequence[Aggrega
     inputs = [each.inputs() for each in aggregations]
     if None not in inputs:
         source = source.narrowed([*keys, *(name for names in inputs for name in names or ())])
-    states = then(source, [Step("Aggregate", partial(_states, keys, aggregations), light=None not in inputs, unit="any"), RESIZE])
+    states = then(source, [Step("Aggregate", partial(_states, keys, aggregations), light=None not in inputs, unit="any", summarizes=True), RESIZE])
     return ByKey("Merge", [(states, Order(keys))], partial(_results, keys, aggregations), partitions or 1, has_states=bool(keys))
 
 

@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Any
 
 import mobula
 from mobula._session.process import process, session, successor
-from mobula._session.status import StatusPublisher
 from mobula.data._engine.compute import Compute
+from mobula.data._engine.cpus import CHECK_S, CpuPolicy
 from mobula.data._engine.growth import Growth
-from mobula.data._engine.progress import INTERVAL_S, ProgressBar
 from mobula.data._engine.stats import RunStats
-from mobula.data._engine.task import Step
+from mobula.data._engine.task import Step, refusing_pickles
 from mobula.data._engine.workers import Pool, Tasks, Workers
+from mobula.data._progress.monitor import Monitor
 from mobula.data.context import DataContext
 from mobula.exceptions import RayError
 
@@ -32,6 +32,7 @@ _STORE_SHARE = 4
 _BLOCK_BYTES_MIN = 256 << 10
 """Well above the 100 KiB up to which a value is kept in the node's own memory, from where it cannot move to disk."""
 _PATIENCE_S = 60.0
+_ELASTIC_INTERVAL_S = 0.2
 _PLANNED_WIDTH_MAX = 64
 """Input is divided for at most this many workers on nodes that have not joined, so that a small dataset does not get tiny blocks."""
 
@@ -44,7 +45,8 @@ class Run:
         widest: the most tasks or actors that one of its stages is expected to have at a time.
         block_bytes: the size of blocks, such that the budget has room for four of them for each CPU.
         stages: those that have begun and not ended.
-        status: publishes its figures for the dashboard.
+        progress: publishes and shows its figures.
+        allows_pickles: whether values that fit no type of Arrow may be pickled.
     """
 
     def __init__(self, context: DataContext, operators: Sequence[tuple[str, Compute]] = ()) -> None:
@@ -54,19 +56,18 @@ class Run:
         self._began = time.monotonic()
         self._errors = 0
         self._warned = False
-        self._bar = ProgressBar.on(sys.stderr) if context.enable_progress_bars else None
+        self.allows_pickles = context.enable_fallback_to_arrow_object_ext_type in (None, True)
         self.stages: list[Stage] = []
         self._growth = growth = Growth(context, operators)
         self.cpus = growth.present.cpus
         self.stats = RunStats(self._budget_bytes())
-        self.status = StatusPublisher("data", self.stats.describe, rows="operators")
+        self.progress = Monitor(context.enable_progress_bars)
         fitting = max(_BLOCK_BYTES_MIN, self.stats.budget_bytes // (4 * self.cpus))
         self.block_bytes = min(fitting, int(context.target_max_block_size or fitting))
 
         self.widest = max([self.cpus, min(growth.possible.cpus, _PLANNED_WIDTH_MAX), *(self.width(compute) for _, compute in operators)])
         pooled = sum(compute.needs().get("CPU", 0) * growth.possible.width(compute) for _, compute in operators if compute.pool)
-        # Actors, of this run or of a trainer, may hold every CPU and wait for blocks. Then tasks do without one.
-        self._cpus_taken = mobula.available_resources().get("CPU", 0) - pooled < len(growth.capacity.present)
+        self._cpu_policy = CpuPolicy(pooled)
 
     def _budget_bytes(self) -> int:
         options = self._context.execution_options
@@ -80,13 +81,12 @@ class Run:
     def workers(self, name: str, steps: Sequence[Step], compute: Compute) -> Workers:
         """Returns the workers of a stage."""
         width, most = self._growth.present.width(compute), self._growth.possible.width(compute)
+        steps = steps if self.allows_pickles else list(map(refusing_pickles, steps))
         if compute.pool:
             if most < compute.pool.min_size:
-                logger.warning("%s runs in %d actors, not %d: there is no room for more with %s", name, most, compute.pool.min_size, compute.needs())
-            return Pool(steps, compute.options, compute.pool, width)
-        # To name a strategy also keeps the tasks out of a placement group in which the reader runs.
-        defaults = {"num_cpus": 0, "scheduling_strategy": "SPREAD"} if self._cpus_taken else {"scheduling_strategy": "DEFAULT"}
-        return Tasks(steps, {"name": name, **defaults, **compute.options}, width)
+                self._warn("%s runs in %d actors, not %d: there is no room for more with %s", name, most, compute.pool.min_size, compute.needs())
+            return Pool(name, steps, compute.options, compute.pool, width)
+        return Tasks(name, steps, compute.options, width, self._cpu_policy)
 
     def share_bytes(self) -> int:
         """Returns how much each stage may hold."""
@@ -97,48 +97,44 @@ class Run:
 
         If the waiting stage is ``blocked``, it has input for which no worker is free. The wait then also ends when it gets another worker.
         """
-        self.status.changed()
         awaited = [stream for stage in self.stages for stream in stage.awaited()] + (waiting.workers.awaited() if blocked else [])
         if not self._arrives(awaited, waiting if blocked else None) and not self._warned:
             self._warned = True
-            self.erase_progress()
             free = {name: amount for name, amount in mobula.available_resources().items() if name in ("CPU", *waiting.needs)}
             message = "%s has produced no output for %.0f s: it is slow, or waits for resources (it asks for %s; free: %s)"
-            logger.warning(message, waiting.stats.name, _PATIENCE_S, waiting.needs or "a CPU", free or "none")
+            self._warn(message, waiting.stats.name, _PATIENCE_S, waiting.needs or "a CPU", free or "none")
         for stage in self.stages:
             stage.collect()
 
     def _arrives(self, awaited: list[Any], blocked: Stage | None) -> bool:
-        """Reports whether a ref or a stream becomes ready or a stage grows within the run's patience, and shows the progress meanwhile."""
-        if self._bar is None and not self._growth.elastic:
-            return bool(mobula.wait(awaited, timeout=_PATIENCE_S)[0])
-        for _ in range(round(_PATIENCE_S / INTERVAL_S)):
-            if self._bar is not None:
-                running = {id(stage.stats) for stage in self.stages}
-                self._bar.draw([stats for stats in self.stats.stages if id(stats) in running])
+        """Reports whether a ref or a stream becomes ready, or the stages change, within the run's patience."""
+        interval_s = _ELASTIC_INTERVAL_S if self._growth.elastic else CHECK_S
+        for _ in range(round(_PATIENCE_S / interval_s)):
             began = time.monotonic()
-            ready = mobula.wait(awaited, timeout=INTERVAL_S)[0]
+            ready = mobula.wait(awaited, timeout=interval_s)[0]
             if blocked is not None:
                 blocked.blocked_s += time.monotonic() - began
-            if self._growth.update(self.stages, tasks_hold_cpus=not self._cpus_taken):
+            if self._cpu_policy.update(is_stalled=not ready):
+                for stage in self.stages:
+                    stage.restart_queued()
+                return True
+            if self._growth.update(self.stages, tasks_hold_cpus=self._cpu_policy.reserves):
                 self.stats.budget_bytes = self._budget_bytes()
                 return True
             if ready:
                 return True
         return False
 
-    def erase_progress(self) -> None:
-        """Removes the progress bar until the run waits again, so that the program can print."""
-        if self._bar is not None:
-            self._bar.erase()
+    def _warn(self, message: str, *args: object) -> None:
+        with self.progress.paused():
+            logger.warning(message, *args)
 
     def tolerates(self, name: str, error: Exception) -> bool:
         """Counts the error of a task, and reports whether the run goes on without the rest of its rows."""
         self._errors += 1
         if 0 <= self._context.max_errored_blocks < self._errors:
             return False
-        self.erase_progress()
-        logger.warning("a task of %s failed, and its rows are left out: %s", name, error)
+        self._warn("a task of %s failed, and its rows are left out: %s", name, error)
         return True
 
     def release(self, workers: Workers, at_once: bool) -> None:
@@ -147,11 +143,13 @@ class Run:
             with contextlib.suppress(RayError):
                 workers.close(at_once)
 
-    def close(self) -> None:
-        """Ends all stages."""
-        self.erase_progress()
-        while self.stages:
-            self.stages[-1].close()
+    def close(self, error: BaseException | None = None) -> None:
+        """Ends all stages. ``error`` is why the run has failed."""
+        try:
+            while self.stages:
+                self.stages[-1].close()
+        finally:
+            self.progress.close(error)
         self._growth.close()
         for stage in self.stats.stages:
             stage.held_bytes = 0

@@ -24,6 +24,7 @@ from mobula.data._engine.parts import Part, Slicer, Work, count_rows, gather
 from mobula.data._engine.plan import Node, Producer
 from mobula.data._engine.run import Run
 from mobula.data._lazy import np
+from mobula.data._progress.tracker import Total
 
 _LOT = "lot of the shuffle"
 
@@ -91,6 +92,10 @@ class Sample(_Random, Producer):
     def __init__(self, source: Node, seed: Seed, fraction: float) -> None:
         super().__init__(source, seed)
         self.name, self._fraction = f"RandomSample({fraction:g})", fraction
+
+    def planned_total(self, run: Run) -> Total | None:
+        total = self.inputs[0].total(run)
+        return total and Total(round(total.rows * self._fraction), True)
 
     def work(self, run: Run) -> Iterator[Work]:
         seed, first_row = self._seeds.draw(), 0

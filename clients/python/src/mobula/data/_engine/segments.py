@@ -21,6 +21,7 @@ from mobula.data._engine.parts import Work
 from mobula.data._engine.position import Layout, Origin, Output, Position, checksum
 from mobula.data._engine.task import Step, TaskContext, first_rows
 from mobula.data._errors import RecomputationError
+from mobula.data._progress.meter import Intake, Meter
 
 _ROWS_MIN = 16
 """The shortest segment of a function of rows. An async function has this many calls under way."""
@@ -78,7 +79,7 @@ class Segments:
     """One attempt of a task. ``position`` is where the attempt stands after the blocks that it has given."""
 
     def __init__(self, steps: Sequence[Step], work: Sequence[Work], context: TaskContext, start: Position) -> None:
-        self.position = start
+        self.position, self.meter = start, Meter(steps)
         self._steps, self._context, self._input = steps, context, _Input(work, start)
         units = [step.unit for step in steps]
         self._is_one_segment = "task" in units
@@ -117,13 +118,14 @@ class Segments:
         blocks: Iterable[Block] = self._feed()
         for at, step in enumerate(self._steps):
             apply = step.apply if step.rows_max is None else first_rows(step.rows_max - rows_given).apply
-            blocks = apply(blocks, self._context)
+            blocks = apply(blocks if step.resizes else Intake(blocks, self.meter.tallies[at]), self._context)
             if not step.resizes:
                 blocks = map(partial(self._measure, at), blocks)
         return blocks
 
     def _measure(self, at: int, block: Block) -> Block:
         self._produced[at] += block.nbytes
+        self.meter.tallies[at].produced += len(block)
         return block
 
     def _feed(self) -> Iterator[Block]:

@@ -18,6 +18,7 @@ from mobula.data._engine.run import Run
 from mobula.data._engine.stage import run_stage
 from mobula.data._engine.task import RESIZE, Step, first_rows
 from mobula.data._lazy import pa
+from mobula.data._progress.tracker import Forecast, Total
 
 if TYPE_CHECKING:
     from mobula.data._io.files import Files
@@ -51,6 +52,10 @@ class Source:
 
     def rows(self) -> int | None:
         """Returns the number of rows, if that takes no reading of them."""
+        return None
+
+    def total(self) -> Total | None:
+        """Returns what is already known about the number of rows. It reads nothing, and is called on any thread."""
         return None
 
     def schema(self) -> pa.Schema | None:
@@ -91,7 +96,8 @@ class Read(Node):
             bounds = _bounds_by_size([max(1, size) for _, size in pieces], self._wanted(run), 2 * run.block_bytes)
         # A task that gives few rows is not to read a whole block first.
         block_bytes = run.block_bytes if self._limit is None else None
-        return [_joined([work for work, _ in pieces[a:b]], block_bytes, self.source.repeatable) for a, b in pairwise(bounds) if b > a]
+        all_bytes, repeatable = sum(max(1, size) for _, size in pieces), self.source.repeatable
+        return [_joined(pieces[a:b], all_bytes, block_bytes, repeatable, run.allows_pickles) for a, b in pairwise(bounds) if b > a]
 
     def work(self, run: Run) -> list[Work]:
         """Returns the work of each task that reads the source."""
@@ -115,9 +121,12 @@ class Read(Node):
         steps = [] if self._limit is None else [first_rows(self._limit), RESIZE]
         blocks = max(1, len(work), sum(size for _, size in pieces) // run.block_bytes)
         cuts = 1 if blocks >= run.widest else math.ceil(self._wanted(run) / blocks)
-        for part in run_stage(run, self.name, bundled(work, 0), steps, self.compute):
+        for part in run_stage(run, self.name, bundled(work, 0), steps, self.compute, Forecast(self, self.source.total)):
             for start, stop in pairwise(tables.even_bounds(part.rows, max(1, min(cuts, part.rows)))):
                 yield part.slice(start, stop)
+
+    def planned_total(self, run: Run) -> Total | None:
+        return self.source.total()
 
     def rows(self) -> int | None:
         return self.source.rows()
@@ -144,11 +153,13 @@ def _bounds_by_size(sizes: Sequence[int], tasks: int, task_bytes: int) -> list[i
     return [*bounds, len(sizes)]
 
 
-def _joined(work: Sequence[Work], block_bytes: int | None, repeatable: bool) -> Work:
+def _joined(pieces: Sequence[tuple[Work, int]], all_bytes: int, block_bytes: int | None, repeatable: bool, allows_pickles: bool) -> Work:
+    work, share = [each for each, _ in pieces], sum(max(1, size) for _, size in pieces) / all_bytes
     rows = [each.rows for each in work if each.rows is not None]
-    return Work(partial(_read, work, block_bytes), sum(rows) if len(rows) == len(work) else None, repeatable=repeatable)
+    return Work(partial(_read, work, block_bytes, allows_pickles), sum(rows) if len(rows) == len(work) else None, repeatable=repeatable, share=share)
 
 
-def _read(work: Sequence[Work], block_bytes: int | None) -> Iterable[Block]:
-    blocks = chain.from_iterable(each.make() for each in work)
+def _read(work: Sequence[Work], block_bytes: int | None, allows_pickles: bool) -> Iterable[Block]:
+    read = chain.from_iterable(each.make() for each in work)
+    blocks = read if allows_pickles else map(tables.without_pickles, read)
     return blocks if block_bytes is None else tables.by_bytes(blocks, block_bytes)

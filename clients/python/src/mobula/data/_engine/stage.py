@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence, Sized
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
@@ -16,7 +16,10 @@ from mobula.data._engine.stats import StageStats
 from mobula.data._engine.stream import Label, Receiver
 from mobula.data._engine.task import Step, TaskContext, choose
 from mobula.data._engine.workers import Stream
-from mobula.exceptions import RayTaskError
+from mobula.data._progress.meter import Count
+from mobula.data._progress.reports import Channel
+from mobula.data._progress.tracker import NO_FORECAST, Forecast
+from mobula.exceptions import RayTaskError, TimeLimitExceededError
 
 T = TypeVar("T")
 
@@ -31,6 +34,10 @@ class _Task:
     work: Sequence[Work]
     context: TaskContext
     receiver: Receiver
+    key: str  # of the reports of its current stream
+    rows: int = 0  # counted up to its last resumable position
+    later_rows: int = 0
+    has_given: bool = False  # its current stream has given an item
     has_ended: bool = False
     is_resuming: bool = False  # it was started again, and its new stream has given nothing yet
 
@@ -39,10 +46,13 @@ class _Task:
         return self.receiver.parts
 
 
-def run_stage(run: Run, name: str, work: Iterable[Sequence[Work]], steps: Sequence[Step], compute: Compute = DEFAULT) -> Iterator[Part]:
+def run_stage(
+    run: Run, name: str, work: Iterable[Sequence[Work]], steps: Sequence[Step], compute: Compute = DEFAULT, forecast: Forecast = NO_FORECAST
+) -> Iterator[Part]:
     """Runs a task for each portion of work, and yields their blocks in the order of the work."""
-    stage = Stage(run, name, steps, compute)
-    stage.stats.tasks_planned = len(work) if isinstance(work, Sized) else None
+    stage = Stage(run, name, steps, compute, forecast)
+    if isinstance(work, Sequence):
+        stage.progress.plan(work)
     try:
         yield from stage.parts(iter(work))
     except (Exception, KeyboardInterrupt):
@@ -55,7 +65,7 @@ def run_stage(run: Run, name: str, work: Iterable[Sequence[Work]], steps: Sequen
 class Stage:
     """A stage that has begun."""
 
-    def __init__(self, run: Run, name: str, steps: Sequence[Step], compute: Compute) -> None:
+    def __init__(self, run: Run, name: str, steps: Sequence[Step], compute: Compute, forecast: Forecast) -> None:
         self.stats = StageStats(name)
         self.needs = compute.needs()
         self.compute = compute
@@ -67,18 +77,19 @@ class Stage:
         # A task that pauses releases its CPU but keeps a GPU, say, for which a task of the next stage may wait.
         self._may_pause = bool(compute.pool) or self.needs.keys() <= {"CPU"}
         self.workers = run.workers(name, steps, compute)
+        self.progress = run.progress.track(self.stats, steps, forecast)
         run.stages.append(self)
 
     def parts(self, work: Iterator[Sequence[Work]]) -> Iterator[Part]:
         """Yields the stage's output."""
-        following = next(work, None)
+        following = self._next_work(work)
         exhausted = following is None
         self._run.stats.stages.append(self.stats)
         while True:
             self.collect()
             wants_task = not exhausted and self._wants_task()
             if wants_task and following is None:
-                following = next(work, None)  # which may wait for the stages before this one
+                following = self._next_work(work)  # which may wait for the stages before this one
                 exhausted = following is None
             elif wants_task and following is not None and self.workers.has_room():
                 self._tasks.append(self._start(following, self.stats.tasks))
@@ -91,10 +102,19 @@ class Stage:
             else:
                 return
 
+    def _next_work(self, work: Iterator[Sequence[Work]]) -> Sequence[Work] | None:
+        if (following := next(work, None)) is None:
+            self.progress.input_ended()
+        return following
+
+    def _submit(self, task: _Task, position: Position) -> None:
+        self._running[self.workers.start(task.work, task.context, position, Channel.of(task.key, self.workers.size_max))] = task
+
     def _start(self, work: Sequence[Work], index: int) -> _Task:
         receiver = Receiver(self.stats.name, min(_HELD_BACK_BYTES_MAX, self._run.stats.budget_bytes // 2))
-        task = _Task(work, TaskContext(index, self._run.block_bytes), receiver)
-        self._running[self.workers.start(work, task.context, Position())] = task
+        task = _Task(work, TaskContext(index, self._run.block_bytes), receiver, self._run.progress.new_key())
+        self.progress.task_started(task.key, work)
+        self._submit(task, Position())
         self.stats.tasks += 1
         return task
 
@@ -124,9 +144,11 @@ class Stage:
             while stream in self._running and stream._ready() and self._takes_from(task):
                 try:
                     self._take(task, stream)
-                except RayTaskError as error:
+                except (RayTaskError, TimeLimitExceededError) as error:
                     if not self._run.tolerates(self.stats.name, error):
                         raise
+                if task.has_ended:
+                    self.progress.task_ended(task.key)
         while self._tasks and self._tasks[0].has_ended and not self._tasks[0].parts:
             self._tasks.popleft()
 
@@ -139,22 +161,25 @@ class Stage:
                 self._resume(task)
                 return
             task.has_ended, task.work, task.is_resuming = True, (), False
-            self.stats.tasks_ended += 1
             receiver.release()
             if ref is not None:
                 mobula.get(ref)  # which raises the task's error
             return
-        task.is_resuming = False
+        task.is_resuming, task.has_given = False, True
         if label := receiver.receive(ref):
-            self._record(label)
+            self._record(task, label)
         elif receiver.is_broken:
             del self._running[stream]
             self.workers.abandon(stream)
             self._resume(task)
 
-    def _record(self, label: Label) -> None:
+    def _record(self, task: _Task, label: Label) -> None:
+        task.later_rows += label.counted_rows
+        self.progress.task_reached(task.key, Count(label.origin.stop.input_rows, task.rows + task.later_rows))
+        if label.origin.stop.resumable:
+            task.rows, task.later_rows = task.rows + task.later_rows, 0
         self.stats.blocks += 1
-        self.stats.rows += label.rows
+        self.stats.rows += label.counted_rows
         self.stats.output_bytes += label.nbytes
         self.stats.cpu_s += label.cpu_s
         self.stats.hold(label.nbytes)
@@ -163,13 +188,28 @@ class Stage:
 
     def _resume(self, task: _Task) -> None:
         self.stats.hold(-task.receiver.held_bytes())
-        task.is_resuming = True
-        self._running[self.workers.start(task.work, task.context, task.receiver.resume())] = task
+        self.stats.rows -= task.later_rows
+        position, key = task.receiver.resume(), self._run.progress.new_key()
+        self.progress.task_reached(task.key, Count(position.input_rows, task.rows))
+        self.progress.task_resumed(task.key, key)
+        task.key, task.later_rows, task.is_resuming, task.has_given = key, 0, True, False
+        self._submit(task, position)
+
+    def restart_queued(self) -> None:
+        """Submits the tasks again that wait for a CPU which the program has not asked for."""
+        if self.compute.pool or "num_cpus" in self.compute.options:
+            return
+        for stream, task in list(self._running.items()):
+            if not task.has_given and not stream._ready():
+                del self._running[stream]
+                self.workers.abandon(stream)
+                self._resume(task)
 
     def close(self, *, at_once: bool = False) -> None:
         """Ends the stage's tasks and actors, and drops its blocks."""
         if self in self._run.stages:
             self._run.stages.remove(self)
+            self.progress.stop()
             self._running.clear()
             self._run.release(self.workers, at_once)
             self._tasks.clear()
@@ -182,8 +222,8 @@ class UnorderedStage(Stage, Generic[T]):
     Its caller starts the tasks, and limits memory through their size. ``choices`` has those of earlier runs, and gets those of the tasks.
     """
 
-    def __init__(self, run: Run, name: str, steps: Sequence[Step], compute: Compute, choices: dict[str, str]) -> None:
-        super().__init__(run, name, steps, compute)
+    def __init__(self, run: Run, name: str, steps: Sequence[Step], compute: Compute, forecast: Forecast, choices: dict[str, str]) -> None:
+        super().__init__(run, name, steps, compute, forecast)
         self._choices = choices
         self._started: list[tuple[T, _Task]] = []
 

@@ -11,8 +11,6 @@ class StageStats:
 
     name: str
     tasks: int = 0
-    tasks_ended: int = 0
-    tasks_planned: int | None = None
     blocks: int = 0
     rows: int = 0
     output_bytes: int = 0
@@ -33,13 +31,6 @@ class RunStats:
     budget_bytes: int
     stages: list[StageStats] = field(default_factory=list)
     wall_s: float | None = None
-
-    def describe(self) -> dict[str, object]:
-        """Returns the fields of the run's status document. A run that only reads stored blocks has none."""
-        operators = [
-            {"name": s.name, "rows": s.rows, "bytes": s.output_bytes, "blocks": s.blocks, "running": s.tasks - s.tasks_ended} for s in self.stages
-        ]
-        return {"name": " -> ".join(s.name for s in self.stages), "operators": operators} if operators else {}
 
     def __str__(self) -> str:
         rows = [("operator", "tasks", "blocks", "rows", "output", "CPU", "holds", "held at most")]

@@ -22,6 +22,7 @@ from mobula.data._engine.segments import Segments
 from mobula.data._engine.task import Step, TaskContext
 from mobula.data._errors import RecomputationError
 from mobula.data._lazy import pa
+from mobula.data._progress.reports import Channel, sender
 
 ITEMS_PER_BLOCK = 3
 
@@ -30,7 +31,10 @@ _RESUMES_MAX = 8
 
 
 class Label(NamedTuple):
-    """What the stage knows of a block without fetching it. ``choices`` are those of the task's context."""
+    """What the stage knows of a block without fetching it.
+
+    ``choices`` are those of the task's context. ``counted_rows`` is ``rows``, or the number of rows that the block summarizes.
+    """
 
     origin: Origin
     rows: int
@@ -40,24 +44,29 @@ class Label(NamedTuple):
     partition: int
     cpu_s: float
     choices: dict[str, str]
+    counted_rows: int
 
     def matches(self, other: Label) -> bool:
         """Reports whether two labels, which may come from different attempts, describe interchangeable blocks."""
         return (self.origin, self.rows, self.schema, self.null_columns) == (other.origin, other.rows, other.schema, other.null_columns)
 
 
-def run_steps(steps: Sequence[Step], work: Sequence[Work], context: TaskContext, start: Position, near: object = None) -> Iterator[Any]:
+def run_steps(
+    steps: Sequence[Step], work: Sequence[Work], context: TaskContext, start: Position, channel: Channel, near: object = None
+) -> Iterator[Any]:
     """Yields the items of a task's stream. ``near`` is an argument only so that the task runs where that block is stored."""
-    began = time.process_time()
+    began, summarized = time.process_time(), 0
     segments = Segments(steps, work, context, start)
-    for output, partition in segments.outputs():
-        now, block = time.process_time(), output.block
-        label = Label(output.origin, len(block), block.nbytes, block.schema, tables.null_columns(block), partition, now - began, context.choices)
-        yield label
-        yield output._replace(block=tables.for_storing(block))
-        yield label
-        began = now
-        del output, block  # or they would stay in memory while the next is made
+    with sender.reporting(channel, segments.meter.count):
+        for output, partition in segments.outputs():
+            now, block, so_far = time.process_time(), output.block, segments.meter.summarized_rows()
+            counted, nulls = len(block) if so_far is None else so_far - summarized, tables.null_columns(block)
+            label = Label(output.origin, len(block), block.nbytes, block.schema, nulls, partition, now - began, context.choices, counted)
+            yield label
+            yield output._replace(block=tables.for_storing(block))
+            yield label
+            began, summarized = now, so_far or 0
+            del output, block  # or they would stay in memory while the next is made
     yield segments.position
 
 
@@ -73,9 +82,9 @@ class MapWorker:
             if step.prepare:
                 step.prepare()
 
-    def run(self, work: Sequence[Work], context: TaskContext, start: Position) -> Iterator[Any]:
+    def run(self, work: Sequence[Work], context: TaskContext, start: Position, channel: Channel) -> Iterator[Any]:
         """Is `run_steps`."""
-        yield from run_steps(self._steps, work, context, start)
+        yield from run_steps(self._steps, work, context, start, channel)
 
 
 class Receiver:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Literal, TypeAlias
 
@@ -52,6 +52,7 @@ class Step:
         unit: unless it is "task", a task calls ``apply`` once for each segment of its input.
         resizes: it joins and cuts blocks to the size that the context asks for.
         rows_max: the task ends when this step has given so many rows.
+        summarizes: it gives a summary of its input, as a write does, so the rows of its stage are those that it receives.
     """
 
     name: str
@@ -63,6 +64,7 @@ class Step:
     unit: Unit = "task"
     resizes: bool = False
     rows_max: int | None = None
+    summarizes: bool = False
 
     @classmethod
     def each(cls, name: str, function: Callable[[Block], Block], *, keeps_rows: bool = False, light: bool = True) -> Step:
@@ -72,6 +74,15 @@ class Step:
 
 def _each(function: Callable[[Block], Block], blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
     return map(function, filter(lambda block: len(block) or block.num_columns, blocks))
+
+
+def refusing_pickles(step: Step) -> Step:
+    """Returns a step that raises TypeError if the program's function gives values that must be pickled."""
+    return step if step.light or step.summarizes else replace(step, apply=partial(_without_pickles, step))
+
+
+def _without_pickles(step: Step, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
+    return map(tables.without_pickles, step.apply(blocks, context))
 
 
 def _resize(blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:

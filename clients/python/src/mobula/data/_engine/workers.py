@@ -11,11 +11,14 @@ from typing import Any, Protocol, TypeAlias
 
 import mobula
 from mobula._calls import slow_imports
-from mobula.data._engine.compute import ActorPoolStrategy
+from mobula._calls.call import fitting_name
+from mobula.data._engine.compute import ActorPoolStrategy, split_pool_options
+from mobula.data._engine.cpus import CpuPolicy
 from mobula.data._engine.parts import Work
 from mobula.data._engine.position import Position
 from mobula.data._engine.stream import ITEMS_PER_BLOCK, MapWorker, run_steps
 from mobula.data._engine.task import Step, TaskContext
+from mobula.data._progress.reports import Channel
 from mobula.exceptions import RayError
 
 Stream: TypeAlias = mobula.ObjectRefGenerator[Any]
@@ -39,7 +42,7 @@ class Workers(Protocol):
         """Reports whether a task can be started now. It is asked only when there is work for one."""
         ...
 
-    def start(self, work: Sequence[Work], context: TaskContext, position: Position) -> Stream:
+    def start(self, work: Sequence[Work], context: TaskContext, position: Position, channel: Channel) -> Stream:
         """Starts a task at a position in its input."""
         ...
 
@@ -60,29 +63,38 @@ class Workers(Protocol):
         ...
 
 
-def _remote_steps(imports: tuple[str, ...], options: Mapping[str, Any]) -> Any:
+def _remote_steps(name: str, imports: tuple[str, ...], options: Mapping[str, Any]) -> Any:
     remote: Any = mobula.remote
-    function = remote(**_AHEAD, **options)(run_steps)
-    function._code.imports = imports
+    # A pause for the reader would count towards a time limit.
+    function = remote(**({} if options.get("time_limit") else _AHEAD), **options)(run_steps)
+    function._function_name, function._code.imports = fitting_name(name), imports
     return function
 
 
 @functools.lru_cache(maxsize=256)
-def _shared_remote_steps(imports: tuple[str, ...], /, **options: Any) -> Any:
+def _shared_remote_steps(name: str, imports: tuple[str, ...], /, **options: Any) -> Any:
     """Spares a program that runs a dataset in a loop the definition of a function for each run."""
-    return _remote_steps(imports, options)
+    return _remote_steps(name, imports, options)
 
 
 class Tasks:
     """Workers that are tasks."""
 
-    def __init__(self, steps: Sequence[Step], options: Mapping[str, Any], width: int) -> None:
+    def __init__(self, name: str, steps: Sequence[Step], options: Mapping[str, Any], width: int, cpus: CpuPolicy) -> None:
         self.size_max = width
-        self._steps = mobula.put(steps)
-        plain = all(isinstance(value, str | int | float) for value in options.values())
-        imports = slow_imports.predict(steps)
-        self._function = _shared_remote_steps(imports, **options) if plain else _remote_steps(imports, options)
+        self._name, self._options, self._cpus = name, options, cpus
+        self._steps, self._imports = mobula.put(steps), slow_imports.predict(steps)
+        self._functions: dict[bool, Any] = {}
         self._running: set[Stream] = set()
+
+    def _function(self, reserves_cpu: bool) -> Any:
+        if reserves_cpu not in self._functions:
+            # To name a strategy also keeps the tasks out of a placement group in which the reader runs.
+            defaults = {"scheduling_strategy": "DEFAULT"} if reserves_cpu else {"num_cpus": 0, "scheduling_strategy": "SPREAD"}
+            name, imports, options = self._name, self._imports, {**defaults, **self._options}
+            plain = all(isinstance(value, str | int | float) for value in options.values())
+            self._functions[reserves_cpu] = _shared_remote_steps(name, imports, **options) if plain else _remote_steps(name, imports, options)
+        return self._functions[reserves_cpu]
 
     @property
     def width(self) -> int:
@@ -91,8 +103,8 @@ class Tasks:
     def has_room(self) -> bool:
         return len(self._running) < self.width
 
-    def start(self, work: Sequence[Work], context: TaskContext, position: Position) -> Stream:
-        stream: Stream = self._function.remote(self._steps, work, context, position, work[0].near)
+    def start(self, work: Sequence[Work], context: TaskContext, position: Position, channel: Channel) -> Stream:
+        stream: Stream = self._function(self._cpus.reserves).remote(self._steps, work, context, position, channel, work[0].near)
         self._running.add(stream)
         return stream
 
@@ -144,9 +156,11 @@ class _Member:
 class Pool:
     """Workers that are actors. Only those that are ready get work, so one for which the cluster has no room holds nothing up."""
 
-    def __init__(self, steps: Sequence[Step], options: Mapping[str, Any], strategy: ActorPoolStrategy, size_max: int) -> None:
+    def __init__(self, name: str, steps: Sequence[Step], options: Mapping[str, Any], strategy: ActorPoolStrategy, size_max: int) -> None:
         remote: Any = mobula.remote
+        options, self._call_options = split_pool_options(options)
         self._class = remote(**{**_ACTOR_DEFAULTS, **options})(MapWorker)
+        self._class._class_name = fitting_name(name)
         self._class._code.imports = slow_imports.predict(steps)
         self._steps = mobula.put(steps)
         self.size_max = size_max
@@ -177,9 +191,9 @@ class Pool:
         depth = 1 if self.awaited() else self._depth  # work is not queued at one actor while another is on its way
         return any(len(member.running) < depth for member in self._ready())
 
-    def start(self, work: Sequence[Work], context: TaskContext, position: Position) -> Stream:
+    def start(self, work: Sequence[Work], context: TaskContext, position: Position, channel: Channel) -> Stream:
         member = min(self._ready(), key=lambda member: len(member.running))
-        stream: Stream = member.handle.run.options(**_AHEAD).remote(work, context, position)
+        stream: Stream = member.handle.run.options(**_AHEAD, **self._call_options).remote(work, context, position, channel)
         member.running.add(stream)
         return stream
 

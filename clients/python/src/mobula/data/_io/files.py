@@ -20,6 +20,7 @@ from mobula.data._engine.source import Definition, Source
 from mobula.data._io.paths import COMPRESSIONS, File, Partitioning, Path, Paths, Places, check_shared, find, has_extension
 from mobula.data._io.placement import is_node_local
 from mobula.data._lazy import pa
+from mobula.data._progress.tracker import Total
 from mobula.data.context import DataContext
 
 if TYPE_CHECKING:
@@ -181,6 +182,9 @@ class FileSource(Source):
     def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
         read = partial(_read, self._decode, self._files.stream_args, self._files.with_constant_fields(pa.schema([])))
         return [(Work(partial(read, f, self._files.constants(f)), self._rows_per_file), f.size * self._growth) for f in self._files.in_order()]
+
+    def total(self) -> Total | None:
+        return None if (rows := self.rows()) is None else Total(rows)
 
     def rows(self) -> int | None:
         return None if self._rows_per_file is None else self._rows_per_file * len(self._files.found)

@@ -24,7 +24,9 @@ from mobula.data._engine.stage import run_stage
 from mobula.data._io.files import Files, Opener, reading
 from mobula.data._io.paths import File
 from mobula.data._lazy import pa
+from mobula.data._progress.tracker import Total
 
+_SAMPLE_BYTES = 32 << 10
 _LOCAL_BYTES_MAX, _LOCAL_FILES_MAX = 4 << 20, 16
 """Up to these sizes the program makes the first pass itself, which is faster than a task."""
 
@@ -79,19 +81,20 @@ class Format(Protocol[F]):
 
 @dataclass(frozen=True, slots=True)
 class Inferred(Generic[F]):
-    """The result of the first pass. ``is_complete`` is false if the pass has not seen all rows."""
+    """The result of the first pass. ``is_complete`` is false if the pass has not seen all rows. ``rows`` is an estimate, or 0."""
 
     findings: F
     is_complete: bool = True
+    rows: int = 0
 
     def merged(self, later: Inferred[F]) -> Inferred[F]:
         """Returns the result for the files of both."""
-        return Inferred(self.findings.merged(later.findings), self.is_complete and later.is_complete)
+        return Inferred(self.findings.merged(later.findings), self.is_complete and later.is_complete, self.rows + later.rows)
 
 
 def infer(file_format: Format[F], files: Sequence[Opener], bytes_max: float = math.inf) -> Inferred[F]:
     """Makes the first pass over files, until it has seen so many bytes. The second pass reports a bad file, when it comes to that file."""
-    findings, is_complete = file_format.no_findings(), True
+    findings, is_complete, rows = file_format.no_findings(), True, 0
     for open_file in files:
         try:
             for chunk in file_format.chunks(open_file, is_first_pass=True, warns=True):
@@ -99,9 +102,17 @@ def infer(file_format: Format[F], files: Sequence[Opener], bytes_max: float = ma
                     return Inferred(findings, False)
                 findings = findings.merged(chunk.examine(findings))
                 bytes_max -= len(chunk.data)
+                rows += _estimate_rows(chunk.data)
         except (ValueError, OSError, EOFError, pa.ArrowException):
             is_complete = False
-    return Inferred(findings, is_complete)
+    return Inferred(findings, is_complete, rows)
+
+
+def _estimate_rows(text: bytes) -> int:
+    """Counts the lines in a sample of a chunk, or in JSON the lines that begin an object."""
+    start = max(0, (len(text) - _SAMPLE_BYTES) // 2)
+    sample, is_json = text[start : start + _SAMPLE_BYTES], text[:64].lstrip().startswith((b"{", b"["))
+    return round(sample.count(b"\n{" if is_json else b"\n") * len(text) / max(1, len(sample)))
 
 
 def read(file_format: Format[F], inferred: Inferred[F], open_file: Opener) -> Iterator[Block]:
@@ -162,6 +173,9 @@ class InferredSource(Source, Generic[F]):
 
     def schema(self) -> pa.Schema | None:
         return self._schema if self._inferred and self._inferred.is_complete and self._schema else None
+
+    def total(self) -> Total | None:
+        return Total(self._inferred.rows, True) if self._inferred and self._inferred.is_complete and self._inferred.rows else None
 
     def definition(self) -> Definition:
         return Definition(self._files, (self._format, self._infer_bytes))

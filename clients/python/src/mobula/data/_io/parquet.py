@@ -18,6 +18,7 @@ from mobula.data._io.files import Files, reading, with_constants
 from mobula.data._io.parquet_footers import Footer, Footers, read_metadata, widened, with_tensors
 from mobula.data._io.paths import File
 from mobula.data._lazy import np, pa
+from mobula.data._progress.tracker import Total
 
 
 def _batches(file: File, groups: list[int], batch_rows: int, needed: Sequence[str], metadata: Any = None) -> Iterator[pa.RecordBatch]:
@@ -141,6 +142,9 @@ class ParquetSource(Source):
         growth = sum(size for footer in footers.of(sample) for _, size in footer.groups) / sum(file.size for file in sample)
         reader = _WholeFileReader(self._reader(), [] if footers.is_complete or footers.given else sample, not self._names, block_bytes)
         return [(Work(partial(reader.read, file, self._files.constants(file))), round(file.size * growth)) for file in self._files.in_order()]
+
+    def total(self) -> Total | None:
+        return Total(rows) if self._footers.is_complete and (rows := self.rows()) is not None else None
 
     def rows(self) -> int | None:
         if self._condition is not None:

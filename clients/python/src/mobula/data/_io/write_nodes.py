@@ -15,6 +15,7 @@ from mobula.data._engine.run import Run
 from mobula.data._engine.stage import run_stage
 from mobula.data._engine.task import Step
 from mobula.data._lazy import pa
+from mobula.data._progress.tracker import Forecast
 
 
 class OrderColumns(Producer):
@@ -68,4 +69,5 @@ class WriteAfterFirstBlock(Node):
         first = list(islice(parts, 1))
         self._start(first[0].schema if first else None)
         work = (loading([part]) for part in chain(first, parts))
-        yield from run_stage(run, self.name, bundled(work, self._step.batch_rows), [self._step], self.compute)
+        forecast = Forecast(self, partial(self.planned_total, run))
+        yield from run_stage(run, self.name, bundled(work, self._step.batch_rows), [self._step], self.compute, forecast)

@@ -16,6 +16,7 @@ import pathlib
 import re
 import sys
 import types
+import weakref
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, TypeVar
 
@@ -26,7 +27,11 @@ from mobula._runtime_env.sources import is_own
 from mobula.data._blocks import tables
 from mobula.data._engine.functions import Function
 from mobula.data._lazy import is_instance, np, pa
+from mobula.data._resume import volatile
 from mobula.data.expressions import Expr
+
+RULES = 2
+"""The version of the rules for digests. Version 1 lacks those of the module `volatile`. Stored digests need the rules that made them."""
 
 _SCALARS = frozenset({type(None), bool, int, float, complex, str})
 _PACKAGES_OF_VALUES = (
@@ -86,7 +91,8 @@ class Hasher:
         imported: the values that those functions import in their bodies. No digest includes them, because their modules may not be loaded.
     """
 
-    def __init__(self, directories: Sequence[str]) -> None:
+    def __init__(self, directories: Sequence[str], rules: int = RULES) -> None:
+        self._drops_volatile = rules >= 2
         self.details: dict[str, str] = {}
         self.imported: dict[str, object] = {}
         alternatives = "|".join(map(re.escape, sorted(directories, key=len, reverse=True))) or "(?!)"
@@ -112,6 +118,8 @@ class Hasher:
         if kind in _SCALARS or (kind in (list, tuple) and _SCALARS.issuperset(map(type, value))):
             items = value if kind in (list, tuple) else [value]
             items = [self._directories.sub("\0", item) if type(item) is str and "/" in item else item for item in items]
+            if self._drops_volatile:
+                items = [volatile.without_addresses(item) if type(item) is str and " at 0x" in item else item for item in items]
             return _hash(kind.__name__.encode(), marshal.dumps(items, _MARSHAL_VERSION))
         if id(value) in self._open:
             return _hash(b"cycle", b"%d" % (len(self._open) - self._open[id(value)]))
@@ -126,7 +134,8 @@ class Hasher:
         if type(value) in (bytes, bytearray):
             return [value]
         if isinstance(value, set | frozenset):
-            return [*sorted(map(self._of, value)), self._of(getattr(value, "__dict__", None))]
+            members = volatile.in_fixed_order(value) if self._drops_volatile and not _SCALARS.issuperset(map(type, value)) else value
+            return [*sorted(map(self._of, members)), self._of(getattr(value, "__dict__", None))]
         if type(value) in (np.ndarray, np.memmap) and not value.dtype.hasobject and not value.dtype.names:
             return [self._of((value.dtype.str, *value.shape)), np.ascontiguousarray(value).reshape(-1).view(np.uint8)]
         if isinstance(value, pa.Array | pa.ChunkedArray | pa.Table):
@@ -141,7 +150,9 @@ class Hasher:
         if type(value) in (list, tuple):
             return list(value)
         if type(value) is dict:
-            return list(value), list(value.values())
+            return volatile.keys_and_values(value) if self._drops_volatile else (list(value), list(value.values()))
+        if self._drops_volatile and type(value) is weakref.WeakSet:
+            return [set(value)]
         if isinstance(value, types.FunctionType):
             return self._function(value)
         if isinstance(value, type):
@@ -161,7 +172,7 @@ class Hasher:
             return value.shape, {name: value[name] for name in value.dtype.names} if value.dtype.names else value.ravel().tolist()
         if is_instance(value, "torch", "Tensor"):  # Its pickle has the address of its storage.
             return _tensor(value)
-        return () if _is_state_of_a_process(value) else _reduced(value)
+        return () if _is_state_of_a_process(value) else _reduced(value, self._drops_volatile)
 
     def _function(self, function: types.FunctionType) -> Iterable[object]:
         code, name = function.__code__, function.__code__.co_qualname
@@ -256,7 +267,7 @@ def _is_state_of_a_process(value: object) -> bool:
     return is_client or any(value is each for each in (os.environ, *generators))
 
 
-def _reduced(value: Any) -> Iterable[object]:
+def _reduced(value: Any, drops_volatile: bool) -> Iterable[object]:
     """Returns the values from which pickle would rebuild an object."""
     try:
         reducer = Pickler.dispatch_table.get(type(value))
@@ -265,4 +276,5 @@ def _reduced(value: Any) -> Iterable[object]:
         return [type(value)]
     if isinstance(reduced, str):
         return getattr(value, "__module__", None), reduced, getattr(value, "__wrapped__", None)
-    return type(value), *reduced[:3], *(None if items is None else list(items) for items in reduced[3:5])
+    state = [volatile.state_of(value, each) if drops_volatile else each for each in reduced[2:3]]
+    return type(value), *reduced[:2], *state, *(None if items is None else list(items) for items in reduced[3:5])

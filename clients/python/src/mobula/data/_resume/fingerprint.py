@@ -47,6 +47,7 @@ class Fingerprint:
         sources: the digests of the program's files.
         packages: the version of each installed package.
         imported: the digests of the values that functions import in their bodies, if the driver has loaded their modules.
+        rules: the version of the rules for its digests. Format 1 of a checkpoint does not store it.
     """
 
     destination: str
@@ -58,14 +59,15 @@ class Fingerprint:
     sources: dict[str, str]
     packages: dict[str, str]
     imported: dict[str, str] = field(default_factory=dict)
+    rules: int = 1
 
     @classmethod
-    def of(cls, destination: str, fixed: dict[str, str], reader: Definition, steps: Sequence[Step], writer: object) -> Fingerprint:
+    def of(cls, destination: str, fixed: dict[str, str], reader: Definition, steps: Sequence[Step], writer: object, rules: int) -> Fingerprint:
         """Describes a write of the running program."""
         script = getattr(sys.modules.get("__main__"), "__file__", None)
         homes = [os.path.dirname(form(script)) for form in (os.path.abspath, os.path.realpath)] if script else []
         homes += filter(None, map(temporary_root, [os.getcwd(), *map(str, sys.path)]))
-        hasher = Hasher([home for home in homes if home != "/"])
+        hasher = Hasher([home for home in homes if home != "/"], rules)
         try:
             named = enumerate((step for step in steps if step.name), 1)
             plan = {f"operator {number} ({step.name.partition('(')[0]})": hasher.digest(step.apply) for number, step in named}
@@ -81,7 +83,7 @@ class Fingerprint:
         arguments = {f"argument {number} of the command": hasher.digest(text) for number, text in enumerate(sys.argv[1:] if is_command else (), 1)}
         environment = mobula.get_runtime_context().runtime_env
         arguments |= {f"{name} in the runtime_env": hasher.digest(environment[name]) for name in ("pip", "uv", "conda") if environment.get(name)}
-        return cls(destination, fixed, inputs, plan, hasher.details, arguments, _sources(), _packages(), imported)
+        return cls(destination, fixed, inputs, plan, hasher.details, arguments, _sources(), _packages(), imported, rules)
 
     def fixed_changes(self, earlier: Fingerprint) -> list[str]:
         """Describes the differences that can never be accepted."""

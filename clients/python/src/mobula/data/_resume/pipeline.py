@@ -6,11 +6,13 @@ import math
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from mobula.data._engine.parts import Part, count_rows
 from mobula.data._engine.plan import Map, loading
 from mobula.data._engine.run import Run
 from mobula.data._engine.stage import UnorderedStage
+from mobula.data._progress.tracker import Forecast, Total
 from mobula.data._resume.portions import Portion
 
 _LOST_SHARE = 1 / 30
@@ -48,13 +50,24 @@ class _Operator:
         return len(self.waiting) < self.stage.workers.size_max
 
 
-class Pipeline:
-    """The stages of one run. The last node writes files, with at least ``file_rows_min`` rows in each task. The input has ``rows`` rows."""
+def _skipped_output(run: Run, node: object) -> int:
+    tracker = run.progress.tracker_of(node)
+    return tracker.skipped_output() if tracker else 0
 
-    def __init__(self, run: Run, nodes: Sequence[Map], rows: int, file_rows_min: int, choices: dict[str, str]) -> None:
+
+class Pipeline:
+    """The stages of one run. The last node writes files, with at least ``file_rows_min`` rows in each task.
+
+    The input has ``rows`` rows, of which earlier runs have finished ``written``.
+    """
+
+    def __init__(self, run: Run, nodes: Sequence[Map], rows: int, written: int, file_rows_min: int, choices: dict[str, str]) -> None:
         self._run, self._rows = run, rows
+        forecasts = [Forecast(nodes[0], partial(Total, rows), lambda: written)]
+        forecasts += [Forecast(node, partial(node.inputs[0].total, run), partial(_skipped_output, run, node.inputs[0])) for node in nodes[1:]]
         # Later stages get their actors first, as in other runs.
-        self._operators = [_Operator(UnorderedStage(run, node.name, node.steps, node.compute, choices)) for node in reversed(nodes)][::-1]
+        planned = zip(reversed(nodes), reversed(forecasts), strict=True)
+        self._operators = [_Operator(UnorderedStage(run, node.name, node.steps, node.compute, each, choices)) for node, each in planned][::-1]
         self._operators[-1].rows_min = file_rows_min
         self._batch_rows = max([1, *[step.batch_rows for node in nodes for step in node.steps][:-1]])
 
@@ -77,6 +90,7 @@ class Pipeline:
                     active[0].flush()
                     if active[0].waiting or not active[0].stage.is_idle:
                         break
+                    active[0].stage.progress.input_ended()
                     active.pop(0).stage.close()
                 blocked = self._start_tasks(active)
                 if done:

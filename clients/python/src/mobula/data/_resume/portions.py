@@ -16,6 +16,7 @@ from mobula.data._engine.source import Read
 from mobula.data._engine.stage import run_stage
 from mobula.data._io.files import FileSource
 from mobula.data._lazy import np
+from mobula.data._progress.tracker import Forecast, Total
 from mobula.data._resume import ids
 from mobula.data._resume.ids import KeySet
 from mobula.data.checkpoint import CheckpointMismatchError, InvalidCheckpointingConfig
@@ -43,11 +44,11 @@ class Portion:
         return cls(portions[0].first_row, [keys for each in portions for keys in each.keys], [part for each in portions for part in each.parts])
 
 
-def _read(run: Run, name: str, read: Read, convert: Callable[[Block], list[Block]]) -> Iterator[Part]:
+def _read(run: Run, name: str, read: Read, convert: Callable[[Block], list[Block]], forecast: Forecast) -> Iterator[Part]:
     """Yields the blocks that a function gives for each block of the input. A stage without steps neither joins nor cuts them."""
     work = [replace(each, make=partial(_converted, each.make, convert)) for each in read.work(run)]
     try:
-        yield from run_stage(run, name, bundled(work, 0), (), read.compute)
+        yield from run_stage(run, name, bundled(work, 0), (), read.compute, forecast)
     except RayTaskError as error:
         if isinstance(error.cause, InvalidCheckpointingConfig):
             raise error.cause from None
@@ -81,7 +82,7 @@ def _scan(run: Run, read: Read, id_column: str, convert: Callable[[str, Block], 
             return
     if (schema := source.schema()) is not None and id_column in schema.names:
         source = source.narrowed([id_column])
-    for part in _read(run, f"{read.name}: check ids", Read(source, read.compute), partial(convert, id_column)):
+    for part in _read(run, f"{read.name}: check ids", Read(source, read.compute), partial(convert, id_column), Forecast(total=source.total)):
         yield part.load()
 
 
@@ -119,7 +120,8 @@ def unwritten(run: Run, read: Read, id_column: str, written: KeySet, rows: int) 
     its rows have been found. That is usually before the later stages need their memory.
     """
     written_rows = len(written)
-    parts, first_row, found = _read(run, read.name, read, partial(_keys_and_rows, id_column)), 0, 0
+    forecast = Forecast(total=partial(Total, rows), copies=2)
+    parts, first_row, found = _read(run, read.name, read, partial(_keys_and_rows, id_column), forecast), 0, 0
     for key_part, part in zip(parts, parts, strict=True):
         keys = ids.from_block(key_part.load())
         is_written = written.contains(keys)

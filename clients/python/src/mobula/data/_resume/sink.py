@@ -17,6 +17,7 @@ from mobula.data._engine.task import RESIZE, TaskContext
 from mobula.data._io.filenames import default_name
 from mobula.data._io.paths import files_below
 from mobula.data._io.sink import FileSink, SaveMode
+from mobula.data._progress.meter import Intake
 from mobula.data._resume.fingerprint import location
 from mobula.data._resume.storage import corrupt
 
@@ -77,7 +78,8 @@ class ResumableSink(FileSink):
 
         # An earlier attempt of this task may still run, and must not write to the same files.
         prefix = f"{self._id}_{context.task_idx:012}_{os.urandom(6).hex()}"
-        names = self._write_files(map(noted, filter(len, RESIZE.apply(blocks, context))), lambda number: f"{prefix}_{number:06}.{self._extension}")
+        resized = Intake.regrouped(blocks, RESIZE.apply(blocks, context))
+        names = self._write_files(map(noted, filter(len, resized)), lambda number: f"{prefix}_{number:06}.{self._extension}")
         paths = [f"{self._target}/{name}" for name in names]
         if self._is_local:
             sync(paths)

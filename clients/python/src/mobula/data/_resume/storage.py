@@ -15,8 +15,10 @@ from mobula._storage.disk import sync, sync_folders
 from mobula._storage.store import Store
 from mobula.data.checkpoint import CheckpointCorruptError, CheckpointError
 
-FORMAT_VERSION = 1
+FORMAT_VERSION = 2
+"""Format 2 adds `Fingerprint.rules`."""
 _FORMAT_NAME = b"mobula-data-checkpoint"
+_HEADINGS = [b"%s %d" % (_FORMAT_NAME, version) for version in range(1, FORMAT_VERSION + 1)]
 
 
 def corrupt(path: str, problem: str) -> CheckpointCorruptError:
@@ -59,9 +61,11 @@ class Folder:
         except FileNotFoundError:
             raise corrupt(path, "is missing") from None
         if (version := heading.removeprefix(_FORMAT_NAME + b" ")).isdigit() and len(version) < 10 and int(version) > FORMAT_VERSION:
-            raise CheckpointError(f"{path} has format {int(version)}, but this version of Mobula reads only format {FORMAT_VERSION}: upgrade Mobula")
+            raise CheckpointError(
+                f"{path} has format {int(version)}, but this version of Mobula reads formats up to {FORMAT_VERSION}: upgrade Mobula"
+            )
         checksum, _, body = rest.partition(b"\n")
-        if heading != b"%s %d" % (_FORMAT_NAME, FORMAT_VERSION) or checksum != hashlib.sha256(body).hexdigest().encode():
+        if heading not in _HEADINGS or checksum != hashlib.sha256(body).hexdigest().encode():
             raise corrupt(path, "is truncated or corrupt")
         text, _, data = body.partition(b"\n")
         return json.loads(text), data

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
+from functools import cache, partial
 from typing import Any
 
 from mobula._runtime_env.copies import warn_if_temporary
@@ -22,6 +23,7 @@ from mobula.data._io.sink import FileSink, new_write_id
 from mobula.data._io.write_nodes import Rewrite
 from mobula.data._lazy import np
 from mobula.data._resume import portions
+from mobula.data._resume.digest import RULES
 from mobula.data._resume.fingerprint import Fingerprint, location
 from mobula.data._resume.ids import KeySet
 from mobula.data._resume.pipeline import Pipeline
@@ -85,7 +87,7 @@ class CheckpointedWrite:
             raise _cannot_resume("max_errored_blocks")
         sink.set_retried_errors(context.retried_io_errors)
         self._id_column, self._sink, self._compute, self._running = config.id_column, ResumableSink(sink), compute, running
-        step = Step(f"Write{sink.get_name()}", self._sink.write_portion, sink.min_rows_per_write or 0, light=type(sink) is FileSink)
+        step = Step(f"Write{sink.get_name()}", self._sink.write_portion, sink.min_rows_per_write or 0, light=type(sink) is FileSink, summarizes=True)
         self._read, reader, self._stages = _split(then(plan, [step], compute))
 
         store, path = Places(config.override_filesystem, context.retried_io_errors).resolve(config.checkpoint_path)
@@ -97,7 +99,8 @@ class CheckpointedWrite:
         session()  # The fingerprint includes the job's runtime environment.
         fixed = {"id_column": repr(config.id_column), "the output": self._sink.layout()}
         steps = [each for stage in self._stages for each in stage.steps][:-1]
-        self._fingerprint = Fingerprint.of(destination, fixed, reader, steps, self._sink.definition())
+        self._fingerprint_by = cache(partial(Fingerprint.of, destination, fixed, reader, steps, self._sink.definition()))
+        self._fingerprint = self._fingerprint_by(RULES)
         root = Folder(store, path)
         self._checkpoint, self._marker = Checkpoint(root, destination), CompletionMarker(root, destination)
         self._earlier = _earlier_writes.setdefault((self._path, destination), {}) if self._marker.position is None else {}
@@ -133,6 +136,8 @@ class CheckpointedWrite:
         if stored.write_id in self._earlier:
             return
         position, now, saved = self._position, _summary(self._fingerprint), _summary(stored.fingerprint)
+        comparable = _summary(self._fingerprint_by(stored.fingerprint.rules))  # It differs from `now` only under earlier rules.
+        saved = (now[0] if saved[0] == comparable[0] else saved[0], now[1] if saved[1] == comparable[1] else saved[1])
         if position == stored.position and now != saved:  # The program may have started again within this process.
             repeated = (at for at, earlier in enumerate(self._earlier.values()) if earlier == now or earlier[0] == now[0] != saved[0])
             position = next(repeated, position)
@@ -142,7 +147,7 @@ class CheckpointedWrite:
             raise self._mismatch([change], f"{_START_AGAIN}. {advice}")
 
     def _check_unchanged(self, stored: Manifest) -> None:
-        now, earlier = self._fingerprint, stored.fingerprint
+        now, earlier = self._fingerprint_by(stored.fingerprint.rules), stored.fingerprint
         final, acceptable = now.fixed_changes(earlier), now.program_changes(earlier)
         (acceptable if stored.phase == Phase.WRITING else final).extend(now.input_changes(earlier))
         if final:
@@ -156,9 +161,8 @@ class CheckpointedWrite:
 
     def _check_destination(self) -> None:
         """Raises an error if this write has begun with another destination. Other writes may share the checkpoint's path."""
-        now = self._fingerprint
         for other in self._checkpoint.all_manifests():
-            earlier = other.fingerprint
+            now, earlier = self._fingerprint_by(other.fingerprint.rules), other.fingerprint
             is_same = (other.number, earlier.plan, earlier.inputs) == (_completed_writes[self._path], now.plan, now.inputs)
             # The count of a worker depends on the tasks that it has happened to run.
             if is_same and process.worker is None and other.phase not in (Phase.COMPLETE, Phase.DELETING):
@@ -205,7 +209,7 @@ class CheckpointedWrite:
             self._sink.prepare(committed)
             if written:
                 logger.warning("the write to %s resumes: %d of %d input rows are done", self._sink.destination, len(written), manifest.rows)
-            pipeline = Pipeline(run, self._stages, manifest.rows, self._sink.min_rows_per_write or 1, self._checkpoint.choices)
+            pipeline = Pipeline(run, self._stages, manifest.rows, len(written), self._sink.min_rows_per_write or 1, self._checkpoint.choices)
             ranges = portions.unwritten(run, self._read, self._id_column, written, manifest.rows)
             if any(step.unit == "block" and not step.batch_rows for stage in self._stages for step in stage.steps):  # Each block is a batch.
                 pipeline.run((portions.Portion(first_row, [keys], [part]) for first_row, keys, part in ranges), self._commit)

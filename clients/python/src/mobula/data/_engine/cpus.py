@@ -1,0 +1,99 @@
+"""Decides whether the tasks of a run reserve a CPU.
+
+A task that waits for a CPU respects the priorities and shares of other jobs. But actors and placement groups keep their CPUs. If they have all of
+them, and some belong to this job, a pool or a trainer would wait for its input for ever. Only then do the tasks reserve no CPU.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterator
+
+import mobula
+from mobula._calls.options import UNITS
+from mobula._gen import state_pb2
+from mobula._program import cluster
+from mobula._program.capacity import QUERY_TIMEOUT_S
+from mobula._program.state import LIMIT_MAX, SCAN_MAX, Listing, StateApiException
+from mobula.exceptions import RayError
+
+CHECK_S = 1.0
+_CHECK_MAX_S = 16.0
+"""The time between two checks doubles up to this limit, because a check may list the actors of the cluster."""
+
+
+class CpuPolicy:
+    """The decision for one run, whose pools may grow to ``pooled`` CPUs. It only concerns operators without ``num_cpus``."""
+
+    def __init__(self, pooled: float) -> None:
+        self.reserves = True
+        self._pooled, self._pause_s, self._due = pooled, CHECK_S, time.monotonic() + CHECK_S
+        free = mobula.available_resources().get("CPU", 0)
+        if 0 < pooled <= free < pooled + 1:  # The pools will take all CPUs that are free.
+            self.reserves = not _are_all_held(pooled)
+        elif free < 1:
+            self.reserves = not _are_all_held(0)
+
+    def update(self, *, is_stalled: bool) -> bool:
+        """Decides again if it is time. Reports whether the tasks have just stopped reserving CPUs."""
+        may_change = is_stalled if self.reserves else not self._pooled
+        if not may_change or time.monotonic() < self._due:
+            return False
+        reserved, self.reserves = self.reserves, not _are_all_held(0)
+        self._pause_s = min(2 * self._pause_s, _CHECK_MAX_S)
+        self._due = time.monotonic() + self._pause_s
+        return reserved and not self.reserves
+
+
+def _are_all_held(planned: float) -> bool:
+    """Reports whether no task can expect a CPU while this job keeps those that it holds or has ``planned`` to hold."""
+    with contextlib.suppress(RayError, StateApiException, TimeoutError):  # A later check repeats the queries.
+        left = {node: resources.get("CPU", 0) for node, resources in cluster.total_resources_per_node().items()}
+        holds_some, own = planned > 0 or max(left.values(), default=0) < 1, mobula.get_runtime_context().get_job_id()
+        unclear: dict[str, list[str]] = {}  # the jobs of the actors that hold one CPU or none, by node
+        for job, node, units in _holders():
+            if node.hex() in left and units is None:
+                unclear.setdefault(node.hex(), []).append(job.hex())
+            elif node.hex() in left and units:
+                left[node.hex()] -= units / UNITS
+                holds_some |= job.hex() == own
+        circulating = _free_or_in_tasks() if unclear else {}
+        for node_id, jobs in unclear.items():
+            if (held := min(len(jobs), int(left[node_id] - circulating.get(node_id, 0) + 1e-9))) > 0:
+                left[node_id] -= held
+                holds_some |= own in jobs
+        return holds_some and sum(int(cpus + 1e-9) for cpus in left.values()) - planned < 1
+    return False
+
+
+class _PartialListing(Listing):
+    """A listing that accepts the silence of a node."""
+
+    def covers(self, coverage: object) -> None:
+        pass
+
+
+def _holders() -> Iterator[tuple[bytes, bytes, int | None]]:
+    """Yields the job, the node and the units of CPU of each bundle and of each actor outside a placement group.
+
+    A node lists no resources for an actor that needs just one CPU to start, whether or not the actor keeps that CPU. Its units are None.
+    """
+    listing = _PartialListing(None, None, LIMIT_MAX, QUERY_TIMEOUT_S)
+    for actor in listing.ask("ListActors", "actors", most=SCAN_MAX):
+        if actor.record.pid and not actor.record.ended_unix_ns and not actor.placement_group_id:
+            yield actor.record.job_id, actor.record.node.node_id, actor.resources.get("CPU")
+    for group in listing.ask("ListPlacementGroups", "groups", most=SCAN_MAX):
+        if group.info.state != group.info.STATE_REMOVED:
+            for node, bundle in zip(group.info.bundle_nodes, group.info.bundles, strict=False):
+                yield group.job_id, node, bundle.resources.get("CPU", 0)
+
+
+def _free_or_in_tasks() -> dict[str, float]:
+    """Returns the CPUs of each node that are free, or that its running tasks will free."""
+    cpus = {node: resources.get("CPU", 0) for node, resources in cluster.available_resources_per_node().items()}
+    listing = _PartialListing(None, [("state", "=", "RUNNING")], LIMIT_MAX, QUERY_TIMEOUT_S)
+    for task in listing.ask("ListTasks", "tasks", states=("state", {state_pb2.TASK_STATE_RUNNING: "RUNNING"})):
+        if task.node_id.hex() in cpus and not task.actor_id and not task.placement_group_id:
+            cpus[task.node_id.hex()] += task.resources.get("CPU", 0) / UNITS
+    return cpus

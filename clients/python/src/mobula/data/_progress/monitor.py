@@ -1,0 +1,118 @@
+"""Publishes and shows the progress of a run."""
+
+from __future__ import annotations
+
+import contextlib
+import contextvars
+import itertools
+import os
+import threading
+import time
+from collections.abc import Iterator, Sequence
+
+from mobula._session import data_status
+from mobula._session.data_status import StageStatus
+from mobula._session.process import process, session, successor
+from mobula._session.status import StatusPublisher
+from mobula.data._engine.stats import StageStats
+from mobula.data._engine.task import Step
+from mobula.data._progress import displays
+from mobula.data._progress.reports import Inbox
+from mobula.data._progress.tracker import Forecast, Tracker
+
+_DELAY_S = 1.0
+"""A run that finishes sooner shows nothing."""
+_INTERVAL_S = 0.5
+
+
+class Monitor:
+    """The progress of one run. Its thread starts with the first stage, and exits when the run or its session closes.
+
+    Attributes:
+        name: the dataset's label.
+        last_node: the node whose stage stands for the whole run. It is None if the run has phases, whose lengths cannot be compared.
+    """
+
+    def __init__(self, is_shown: bool) -> None:
+        self.name: str | None = None
+        self.last_node: object = None
+        self._session, self._began_at = session(), time.monotonic()
+        self._trackers: list[Tracker] = []
+        self._by_node: dict[object, Tracker] = {}
+        self._prefix, self._numbers = f"{os.urandom(8).hex()}/", itertools.count()
+        self._inbox = Inbox(self._session, self._prefix)
+        self._status = StatusPublisher("data", self._describe, rows="operators")
+        self._closed = threading.Event()
+        self._lock = threading.RLock()  # guards the display; a finalizer may close the run on the thread that draws
+        self._display = displays.choose() if is_shown else None
+        self._is_paused = False
+
+    def track(self, stats: StageStats, steps: Sequence[Step], forecast: Forecast) -> Tracker:
+        """Returns the tracker of a new stage."""
+        if not self._trackers:
+            with contextlib.suppress(RuntimeError):  # No thread can be started.
+                # The context tells a notebook which cell the output belongs to.
+                threading.Thread(target=contextvars.copy_context().run, args=(self._watch,), name="mobula-data-progress", daemon=True).start()
+        self._trackers.append(tracker := Tracker(stats, steps, forecast))
+        if forecast.node is not None:
+            self._by_node[forecast.node] = tracker
+        return tracker
+
+    def tracker_of(self, node: object) -> Tracker | None:
+        """Returns the tracker of the latest stage that gives the rows of a node."""
+        return self._by_node.get(node)
+
+    def new_key(self) -> str:
+        """Returns the key for the reports of a task."""
+        return f"{self._prefix}{next(self._numbers)}"
+
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        """Leaves the terminal to the program while the block runs."""
+        with self._lock:
+            self._is_paused = True
+            if self._display is not None:
+                self._display.hide()
+        try:
+            yield
+        finally:
+            self._is_paused = False
+
+    def close(self, error: BaseException | None) -> None:
+        """Publishes and shows the final figures."""
+        self._closed.set()
+        self._status.finish(error)
+        self._inbox.close()
+        with self._lock, contextlib.suppress(Exception):  # Showing progress must never fail the run.
+            display, self._display = self._display, None
+            if display is not None:
+                display.close(self._stages())
+        self._trackers, self._by_node, self.last_node = [], {}, None  # The plan holds blocks, which must not wait for the garbage collector.
+
+    def _stages(self) -> list[StageStatus]:
+        begun = sorted((tracker for tracker in self._trackers.copy() if tracker.began_at), key=lambda tracker: tracker.began_at or 0)
+        return [tracker.status() for tracker in begun or self._trackers[-1:]]
+
+    def _describe(self) -> dict[str, object]:
+        last = self._by_node.get(self.last_node)
+        return data_status.describe(self.name, self._stages(), last.status() if last else None, time.monotonic() - self._began_at)
+
+    def _running(self) -> set[str]:
+        return {key for tracker in self._trackers.copy() for key in tracker.running()}
+
+    def _watch(self) -> None:
+        pause_s = _DELAY_S
+        while not self._closed.wait(pause_s) and process.session is successor(self._session):
+            pause_s = _INTERVAL_S
+            with contextlib.suppress(Exception):  # While the control plane is unavailable, the figures are those of whole blocks.
+                self._receive()
+            self._status.poll()
+            with self._lock, contextlib.suppress(Exception):
+                if self._display is not None:
+                    self._display.show(self._stages(), self._is_paused)
+
+    def _receive(self) -> None:
+        if self._running():
+            reports = self._inbox.read(self._running)
+            for tracker in self._trackers.copy():
+                tracker.receive(reports)

@@ -1,0 +1,155 @@
+"""Carries the counts of running tasks to their reader, through the cluster's key-value table.
+
+The counts cannot travel in a task's stream, because a retry or a reconstruction must give each block at the same index.
+A task that finishes within its interval writes nothing. A report may be lost.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import threading
+import time
+from collections.abc import Callable, Container, Iterator
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from mobula._gen import session_pb2
+from mobula._session.process import process
+from mobula.data._progress.meter import Count
+
+if TYPE_CHECKING:
+    from mobula._session.session import Session
+
+NAMESPACE = "mobula.dev/data-progress"
+INTERVAL_S = 1.0
+_REPORTS_PER_S = 8
+"""The limit for one stage, because the control plane stores each write."""
+_TICK_S = 0.25
+_TIMEOUT_S = 2.0
+_AGE_MAX_S = 3600.0
+"""Any reader deletes an older report, which a program has left when it was killed."""
+
+
+class Channel(NamedTuple):
+    """Where a task reports, and how often."""
+
+    key: str
+    interval_s: float
+
+    @classmethod
+    def of(cls, key: str, width: int) -> Channel:
+        """Returns the channel of a task whose stage runs so many tasks at a time."""
+        return cls(key, max(INTERVAL_S, width / _REPORTS_PER_S))
+
+
+def _write(session: Session | None, key: str, count: Count | None) -> None:
+    """Stores or deletes a report, and does not wait for the answer."""
+    write = session_pb2.KeyValue(op=session_pb2.KeyValue.OP_DELETE, namespace=NAMESPACE, key=key)
+    if count is not None:
+        write.op, write.value = write.OP_PUT, json.dumps([round(time.time()), *count]).encode()
+    if session is not None:
+        session.queries.tell(session_pb2.Query(key_value=write))
+
+
+class _Reporter:
+    """The reports of one task."""
+
+    def __init__(self, channel: Channel, count: Callable[[], Count]) -> None:
+        self._channel, self._count = channel, count
+        self._due = time.monotonic() + channel.interval_s
+        self._sent: Count | None = None
+        self._is_closed = False
+
+    def poll(self) -> None:
+        if time.monotonic() >= self._due and (count := self._count()) != (self._sent or Count()):
+            self._due, self._sent = time.monotonic() + self._channel.interval_s, count
+            _write(process.session, self._channel.key, count)
+            if self._is_closed:  # The task has finished during the write.
+                self.close()
+
+    def close(self) -> None:
+        self._is_closed = True
+        if self._sent is not None:
+            _write(process.session, self._channel.key, None)
+
+
+class Sender:
+    """Reports for the tasks of this worker. Its thread exits when it finds no task, so a series of short tasks shares one thread."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()  # guards _is_running
+        self._is_running = False
+        self._reporters: set[_Reporter] = set()
+
+    @contextlib.contextmanager
+    def reporting(self, channel: Channel, count: Callable[[], Count]) -> Iterator[None]:
+        """Reports the counts of a task while the block runs."""
+        reporter = _Reporter(channel, count)
+        try:
+            self._reporters.add(reporter)
+            with self._lock, contextlib.suppress(RuntimeError):  # No thread can be started.
+                if not self._is_running:
+                    threading.Thread(target=self._run, name="mobula-data-report", daemon=True).start()
+                    self._is_running = True
+            yield
+        finally:
+            self._reporters.discard(reporter)
+            reporter.close()
+
+    def _run(self) -> None:
+        while True:
+            time.sleep(_TICK_S)
+            with self._lock:
+                if not self._reporters:
+                    self._is_running = False
+                    return
+            self._poll()
+
+    def _poll(self) -> None:
+        for reporter in self._reporters.copy():
+            reporter.poll()
+
+
+sender = Sender()
+
+
+class Inbox:
+    """Reads the reports of one run, whose keys have a prefix."""
+
+    def __init__(self, session: Session, prefix: str) -> None:
+        self._session, self._prefix = session, prefix
+        self._reports: dict[str, tuple[int, Count]] = {}  # by key: the version and the count
+        self._has_swept = False
+
+    def read(self, running: Callable[[], Container[str]]) -> dict[str, Count]:
+        """Returns the latest counts by key, and deletes those of tasks that do not run any more. Raises GetTimeout."""
+        listed = self._ask(session_pb2.KeyValue.OP_LIST, self._prefix)
+        keys, reports = running(), {}
+        for entry in listed:
+            if entry.key not in keys:
+                _write(self._session, entry.key, None)
+            elif (known := self._reports.get(entry.key)) and known[0] == entry.version:
+                reports[entry.key] = known
+            elif stored := self._ask(session_pb2.KeyValue.OP_GET, entry.key):
+                reports[entry.key] = entry.version, Count(*json.loads(stored[0].value)[1:])
+        self._reports = reports
+        if listed and not self._has_swept:
+            self._has_swept = True
+            self._sweep()
+        return {key: count for key, (_, count) in reports.items()}
+
+    def _sweep(self) -> None:
+        """Deletes the old reports of all runs, in the order in which they were written."""
+        for entry in sorted(self._ask(session_pb2.KeyValue.OP_LIST, ""), key=lambda entry: entry.version):
+            if any(time.time() - json.loads(each.value)[0] < _AGE_MAX_S for each in self._ask(session_pb2.KeyValue.OP_GET, entry.key)):
+                return
+            _write(self._session, entry.key, None)
+
+    def _ask(self, op: Any, key: str) -> list[Any]:
+        query = session_pb2.Query(key_value=session_pb2.KeyValue(op=op, namespace=NAMESPACE, key=key))
+        return list(self._session.queries.ask(query, timeout=_TIMEOUT_S).entries)
+
+    def close(self) -> None:
+        """Deletes the reports that were read last. A task that is killed cannot delete its own."""
+        for key in self._reports:
+            _write(self._session, key, None)
