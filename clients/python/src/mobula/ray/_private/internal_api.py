@@ -34,16 +34,16 @@ def memory_summary(
     stats_only: bool = False,
     num_entries: int | None = None,
 ) -> str:
-    """Returns a table of the objects that are held, by whom, and where they were made, then how full the object store is.
+    """Returns a table of the objects with their holders and call sites, followed by the usage of the object store.
 
     Args:
-        address: of this program's own cluster, if any.
+        address: the address of this program's own cluster. It is optional.
         group_by: "NODE_ADDRESS" or "STACK_TRACE", which is the line of the program that made an object.
         sort_by: "OBJECT_SIZE", "PID" or "REFERENCE_TYPE".
         units: "B", "KB", "MB" or "GB".
-        line_wrap: changes nothing: each object has one line.
-        stats_only: to leave the objects out.
-        num_entries: most rows of a group; default all, of the 10,000 largest objects.
+        line_wrap: has no effect, because each object has one line.
+        stats_only: whether to leave the objects out.
+        num_entries: the maximum number of rows in a group. The table covers the 10,000 largest objects.
     """
     check_address(address)
     if group_by not in _GROUPS or sort_by not in _ORDERS or units not in _UNITS:

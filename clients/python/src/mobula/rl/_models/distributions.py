@@ -1,7 +1,7 @@
 """Distributions of actions, whose parameters are the outputs of a network.
 
-All work on batches: a row of ``inputs`` for each observation, and a row of floats for each action. A quantity that a loss is made of
-comes with its gradient by the inputs.
+All methods work on batches. ``inputs`` has a row for each observation, and an action is a row of floats. Each term of a
+loss is returned together with its gradient with respect to the inputs.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
 """The algorithms of the collectives.
 
-A reduction goes round a ring. The array is cut into one part for each of n ranks. In each of n - 1 steps a rank passes a partial result
-to the next, which adds its own, until rank r has part r complete. The complete parts need not go round again: they lie in the object
-store, from which each rank reads them in one step. A rank thus receives 2 (n - 1) / n times the array, which is the least possible.
+A reduction uses a ring of n ranks, and divides the array into n parts. In each of n - 1 steps, a rank adds its own data
+to a partial result, and passes the sum to the next rank. Rank r then has the complete part r, which the other ranks
+read from the object store in one step. Each rank therefore receives 2 (n - 1) / n times the array's size, which is
+optimal.
 
-Large arrays move piece by piece, so the store holds a few pieces for each rank whatever their size.
+Large arrays move piece by piece, so the store holds only a few pieces for each rank.
 """
 
 from __future__ import annotations
