@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"os"
+	"strings"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -22,8 +23,9 @@ const (
 	serveTimeout = time.Minute
 	// Serve runs for as long as this key exists in the control plane.
 	serveNamespace, serveStateKey = "mobula.dev/serve", "state"
-	// Ray's own Serve runs for as long as this key exists. Its controller has the same name as Mobula's, so the name cannot tell them apart.
-	rayServeNamespace, rayServeKey = "ray.internal_kv/serve", "ray-serve-serve-serve-logging-config-checkpoint"
+	// Ray's own Serve runs for as long as a key with this prefix and suffix exists. Between them is the namespace of the job that has started it.
+	// Its controller has the same name as Mobula's, so the name cannot tell them apart.
+	rayServeNamespace, rayServePrefix, rayServeSuffix = "ray.internal_kv/serve", "ray-serve-", "-serve-logging-config-checkpoint"
 )
 
 // serveAPI serves the routes of Serve.
@@ -123,17 +125,29 @@ func (s *serveAPI) runs(ctx context.Context) (bool, error) {
 func runningServe(ctx context.Context, control mobulav1.ControlPlaneServiceClient) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, serveTimeout)
 	defer cancel()
-	for _, serve := range []struct{ libraries, namespace, key string }{{"mobula", serveNamespace, serveStateKey}, {"ray", rayServeNamespace, rayServeKey}} {
-		key := &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: serve.namespace, Name: serve.key}
-		found, err := control.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{key}})
+	key := &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: serveNamespace, Name: serveStateKey}
+	found, err := control.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{key}})
+	if err != nil {
+		return "", err
+	}
+	if records := found.GetRecords(); len(records) > 0 && records[0].GetKey() != nil {
+		return "mobula", nil
+	}
+	prefix := &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: rayServeNamespace, Name: rayServePrefix}
+	for token := []byte(nil); ; {
+		page, err := control.ListRecords(ctx, &mobulav1.ListRecordsRequest{Prefix: prefix, KeysOnly: true, PageToken: token})
 		if err != nil {
 			return "", err
 		}
-		if records := found.GetRecords(); len(records) > 0 && records[0].GetKey() != nil {
-			return serve.libraries, nil
+		for _, record := range page.GetRecords() {
+			if strings.HasSuffix(record.GetKey().GetKey(), rayServeSuffix) {
+				return "ray", nil
+			}
+		}
+		if token = page.GetNextPageToken(); len(token) == 0 {
+			return "", nil
 		}
 	}
-	return "", nil
 }
 
 // details returns the state of Serve, with the applications of a file that the controller does not have.

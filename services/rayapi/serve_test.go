@@ -50,9 +50,20 @@ func init() {
 	os.Exit(0)
 }
 
-// withoutServe is a control plane in which Serve has no state.
+// withoutServe is a control plane in which Mobula's Serve has no state.
 type withoutServe struct {
 	mobulav1.ControlPlaneServiceClient
+
+	rayKeys []string // are listed one to a page
+}
+
+func (c withoutServe) ListRecords(_ context.Context, r *mobulav1.ListRecordsRequest, _ ...grpc.CallOption) (*mobulav1.ListRecordsResponse, error) {
+	page := len(r.GetPageToken())
+	if page == len(c.rayKeys) {
+		return &mobulav1.ListRecordsResponse{}, nil
+	}
+	record := &mobulav1.Record{Kind: &mobulav1.Record_Key{Key: &mobulav1.KeyRecord{Key: c.rayKeys[page]}}}
+	return &mobulav1.ListRecordsResponse{Records: []*mobulav1.Record{record}, NextPageToken: make([]byte, page+1)}, nil
 }
 
 func (withoutServe) GetRecords(context.Context, *mobulav1.GetRecordsRequest, ...grpc.CallOption) (*mobulav1.GetRecordsResponse, error) {
@@ -88,6 +99,19 @@ func TestServesStateNeedsNoPythonUntilServeRuns(t *testing.T) {
 	want(t, h, 400, "JSON", "PUT "+servePath+" []")
 	want(t, h, 413, "", "PUT "+servePath+" "+strings.Repeat(" ", configBytesMax+1))
 	want(t, h, 503, "MOBULA_PYTHON", put("shop:app"))
+}
+
+func TestRaysServeIsFoundWhicheverNamespaceHasStartedIt(t *testing.T) {
+	t.Parallel()
+	for key, wanted := range map[string]string{
+		"ray-serve-serve-serve-logging-config-checkpoint": "ray",
+		"ray-serve-shop-serve-logging-config-checkpoint":  "ray",
+		"ray-serve-shop-serve-endpoint-state-checkpoint":  "",
+	} {
+		if got, err := runningServe(t.Context(), withoutServe{rayKeys: []string{"ray-serve-other", key}}); got != wanted || err != nil {
+			t.Errorf("with the key %s, runningServe returned %q and %v, want %q", key, got, err, wanted)
+		}
+	}
 }
 
 func TestOnlyAValidFileOrAShutdownInterruptsAnImport(t *testing.T) {
