@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 import traceback
+from types import TracebackType
 from typing import TypedDict
 
 from mobula.exceptions import RayTaskError
@@ -20,9 +21,9 @@ class LastError(TypedDict):
     traceback: str
 
 
-def describe(error: BaseException) -> LastError:
+def describe(error: BaseException, trace: TracebackType | None) -> LastError:
     """Returns the beginning of an exception's message, and the end of its stack without the frames of frameworks."""
-    frames = [entry for entry in traceback.walk_tb(error.__traceback__) if str(entry[0].f_globals.get("__name__")).split(".")[0] not in _FRAMEWORKS]
+    frames = [entry for entry in traceback.walk_tb(trace) if str(entry[0].f_globals.get("__name__")).split(".")[0] not in _FRAMEWORKS]
     stack = "".join(traceback.StackSummary.extract(iter(frames)).format()).rstrip()
     while isinstance(error, RayTaskError):
         error = error.cause

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+from types import TracebackType
 
 from mobula._documents import last_error
 from mobula._documents.traffic import REPORT_EVERY_S
@@ -17,18 +18,18 @@ class ErrorReporter:
 
     def __init__(self, key: str) -> None:
         self._key = key
-        self._unsent: Exception | None = None
+        self._unsent: tuple[Exception, TracebackType | None] | None = None
         self._sending: asyncio.Task[None] | None = None
 
     def note(self, error: Exception) -> None:
         """Reports an exception in the background."""
-        self._unsent = error
+        self._unsent = error, error.__traceback__  # The error's later handlers may replace its traceback.
         if self._sending is None or self._sending.done():
             self._sending = asyncio.create_task(self._send(), context=contextvars.Context())
 
     async def _send(self) -> None:
         while self._unsent is not None:
-            described, self._unsent = last_error.describe(self._unsent), None
+            described, self._unsent = last_error.describe(*self._unsent), None
             with contextlib.suppress(RayError, TimeoutError):
                 controller = await asyncio.to_thread(_actors.find, _actors.CONTROLLER, None, 5)
                 if controller is not None and hasattr(controller, "note_error"):  # An earlier version lacks it.

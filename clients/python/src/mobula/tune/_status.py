@@ -6,6 +6,7 @@ from mobula._documents.trials import Row, describe
 from mobula._session.status import Document, StatusPublisher
 from mobula.air._location import Location
 from mobula.air._metrics import flatten, number
+from mobula.tune._errors import headline
 from mobula.tune._generator import TrialGenerator
 from mobula.tune._plan import Plan
 from mobula.tune._trial import Trial, scalars
@@ -28,6 +29,6 @@ def _row(trial: Trial) -> Row:
         "log": trial.trial_id,
         "iterations": trial.last_result.get("training_iteration", 0),
         "config": trial.evaluated_params,
-        "error": "" if trial.error is None else trial.error,
+        "error": "" if trial.error is None else headline(trial.error),
     }
     return Row(fields, scalars(flatten(trial.last_result)), trial._curves)

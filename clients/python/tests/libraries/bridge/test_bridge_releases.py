@@ -47,3 +47,7 @@ def test_acceptance_program_works(program, tmp_path):
 
 def test_libraries_work_on_two_nodes(tmp_path):
     run(PINNED, HERE / "two_nodes.py", tmp_path)
+
+
+def test_serve_commands_act_on_rays_serve(tmp_path):
+    run(PINNED, HERE / "serve_commands.py", tmp_path)

@@ -8,6 +8,7 @@ Ray's compiled core is never loaded.
 | finder | chooses for each module between the wheel and Mobula |
 | names | the tables of private names, and what stands for each |
 | cluster, worker, streams, series, loopback | what stands for them |
+| serve_status, train_status, tune_status | show those libraries on the dashboard |
 | serve_routes | answers a node's HTTP routes for Ray's Serve |
 
 To support another release of Ray, add it to ``_wheel.SUPPORTED``, run tests/libraries/bridge with ``-m slow``, and add to ``names`` what the

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import importlib
 import os
 import sys
@@ -71,7 +72,7 @@ class _Finder(MetaPathFinder):
             return _hook.refuse(name)
         if name != fullname:  # `from ray import tune` asks for mobula.ray.tune, since that package is called mobula.ray
             return ModuleSpec(fullname, _hook.Alias(name), is_package=spec.submodule_search_locations is not None)
-        if spec.origin and (name in names.CHANGED or name.removeprefix("ray.") in _hook.LIBRARIES):
+        if spec.origin and (name in names.CHANGED or name in names.ADAPTED or name.removeprefix("ray.") in _hook.LIBRARIES):
             spec.loader = _Source(name, spec.origin)
         return spec
 
@@ -102,7 +103,7 @@ class _Replacement(Loader):
 
 
 class _Source(SourceFileLoader):
-    """Loads the top of a library, or a module of ``names.CHANGED``."""
+    """Loads the top of a library, or a module of ``names.CHANGED`` or ``names.ADAPTED``."""
 
     def exec_module(self, module: ModuleType) -> None:
         try:
@@ -115,3 +116,6 @@ class _Source(SourceFileLoader):
         for path, value in names.CHANGED.get(self.name, {}).items():
             owner, _, name = path.rpartition(".")
             setattr(getattr(module, owner) if owner else module, name, value)
+        if self.name in names.ADAPTED:
+            with contextlib.suppress(AttributeError):  # A release that lacks a private name still runs, but is not shown.
+                names.ADAPTED[self.name](module)

@@ -12,7 +12,7 @@ from mobula._calls.options import UNITS
 from mobula._debug import hooks
 from mobula._session.process import process
 from mobula.ray import _commands, _frameworks, _hook
-from mobula.ray._bridge import cluster, loopback, series, streams, worker
+from mobula.ray._bridge import cluster, data_status, loopback, series, serve_status, streams, train_status, tune_status, worker
 
 Names = Mapping[str, object]
 
@@ -87,6 +87,21 @@ CHANGED: dict[str, Names] = {
     "ray.serve.scripts": {"cli": _commands.serve},
 }
 """Names that are replaced when a module of the wheel has been loaded, so that nothing hangs, or reaches beyond this machine unasked."""
+
+ADAPTED: dict[str, Callable[[Any], None]] = {
+    "ray.data._internal.execution.operators.actor_pool_map_operator": data_status.name_actors,
+    "ray.data._internal.execution.operators.shuffle_operators.shuffle_tasks": data_status.name_shuffle_tasks,
+    "ray.data._internal.execution.operators.task_pool_map_operator": data_status.name_tasks,
+    "ray.data._internal.execution.streaming_executor": data_status.add_callback,
+    "ray.data._internal.remote_fn": data_status.name_other_tasks,
+    "ray.serve._private.controller": serve_status.publish_from_controller,
+    "ray.serve._private.deployment_info": serve_status.name_replicas,
+    "ray.serve._private.replica": serve_status.count_requests,
+    "ray.train.v2.api.data_parallel_trainer": train_status.add_callback,
+    "ray.tune.execution.class_cache": tune_status.name_trials,
+    "ray.tune.utils.callback": tune_status.add_callback,
+}
+"""Functions that are called with a loaded module of the wheel, so that its work appears on the dashboard and under the user's names."""
 
 _DEBUGGER = {"_is_ray_debugger_post_mortem_enabled": hooks.wants_post_mortem, "_post_mortem": hooks.post_mortem}
 _ADDED: dict[str, Names] = {

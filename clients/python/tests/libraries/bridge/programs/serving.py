@@ -1,7 +1,10 @@
 """Ray's Serve: HTTP, handles, an answer that is passed on before it is there, errors, streams, autoscaling, and where it listens."""
 
 import asyncio
+import json
 import socket
+import subprocess
+import sys
 import urllib.request
 from pathlib import Path
 
@@ -67,6 +70,22 @@ assert divider.options(_by_reference=False).remote(3).result() == 4
 assert raises(ZeroDivisionError, divider.remote(0).result)
 assert raises(ZeroDivisionError, divider.remote(divider.remote(0)).result)
 assert list(divider.options(stream=True).count.remote(3)) == [0, 1, 2]
+
+listing = [sys.executable, "-m", "mobula", "list", "libraries", "--json", "--address", ray.init(ignore_reinit_error=True)["session_dir"]]
+
+
+def document():
+    return next(row["status"] for row in json.loads(subprocess.check_output(listing))["libraries"] if row["library"] == "serve")
+
+
+def shows_the_errors():
+    row = next(row for row in document()["deployments"] if row["name"] == "Divider")
+    assert "12 // x" in row["last_error"]["traceback"]
+    return row["status"] == "HEALTHY" and any(row["traffic"]["errors"]) and "ZeroDivisionError" in row["last_error"]["summary"]
+
+
+assert raises(ZeroDivisionError, divider.remote(0).result)
+wait_for_condition(shows_the_errors, timeout=120, retry_interval_ms=1000)
 
 held = divider.held.remote()
 assert raises(TimeoutError, lambda: held.result(timeout_s=0.1))
