@@ -245,6 +245,17 @@ describe("the dashboard", () => {
     await tab.sees(/terminated.*0\.25.*rate=0\.75/, tab.card("Tune: rates").getByRole("row").nth(1));
   });
 
+  test("draws the metrics of each trial, and links a trial to only its own lines", async () => {
+    const card = tab.card("Tune: rates");
+    await card.getByRole("img", { name: "100% done" }).waitFor();
+    await card.getByRole("figure", { name: "<img src=x onerror=alert(1)>" }).waitFor();
+    const ends = await card.getByRole("figure", { name: "loss" }).locator("title").allTextContents();
+    assert.match(ends.sort().join(), /^descend_\w+: 0.75 at iteration 3,descend_\w+: 0.25 at iteration 3$/);
+    await card.getByRole("link", { name: "Log" }).first().click();
+    await tab.sees("descending at 0.75", tab.card("Log"));
+    assert.doesNotMatch(await tab.card("Log").innerText(), /descending at 0.25/);
+  });
+
   test("shows only commands that work", async () => {
     const commands = new Set<string>();
     for (const [route, last] of [

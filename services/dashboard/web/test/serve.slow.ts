@@ -15,6 +15,8 @@ test("a deployment whose requests fail is a problem that leads to its charts, re
   await tab.sees("Show Mobula's own jobs (1)");
   await tab.card("Problems").getByRole("link", { name: "default/Ranker" }).click();
   await tab.seesRow("deployments", /Ranker \| .*failing \| 1 of 1 \| \d+ \| \d+%/);
+  await tab.sees(/ValueError: <b>\d+<\/b> is odd/, tab.card("default/Ranker"));
+  await tab.sees(/serving\.py", line \d+, in __call__/, tab.card("default/Ranker"));
   for (const name of ["Requests per second", "Errors", "Latency", "Queue length"]) {
     await tab.page.getByRole("figure", { name }).locator("canvas").waitFor();
   }

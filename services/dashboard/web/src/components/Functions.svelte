@@ -1,15 +1,16 @@
-<!-- The progress of a job by function. A count links to the list of its tasks. -->
+<!-- The progress of a job by function. The user's functions come first. A count links to the list of its tasks. -->
 <script lang="ts">
 import type { JobProgressJson, FunctionProgressJson as Row } from "../gen/mobula/v1/activity_pb";
 import { count, duration, figure, num, shortName } from "../lib/format";
 import { hex } from "../lib/ids";
+import { isInternal } from "../lib/libraries";
 import { href } from "../lib/router.svelte";
 import Progress from "./Progress.svelte";
 import Table from "./Table.svelte";
 
 type State = "waiting" | "queued" | "running" | "finished" | "failed";
 
-const { job, colorOf }: { job: JobProgressJson; colorOf: (name: string) => string } = $props();
+const { job, colorOf, isPaced }: { job: JobProgressJson; colorOf: (name: string) => string; isPaced: (row: Row) => boolean } = $props();
 // "(other)" stands for the functions beyond a node's limit, and no task has that name.
 const tasks = (row: Row, state = "") => href("tasks", { job: hex(job.jobId), function: row.function === "(other)" ? "" : row.function, state });
 const timing = (ns: string | undefined) => (ns ? num(ns) : undefined);
@@ -19,7 +20,7 @@ const timing = (ns: string | undefined) => (ns ? num(ns) : undefined);
   <span class="swatch" style:background={colorOf(row.function ?? "")}></span><a class="name" href={tasks(row)} title={row.function}>{shortName(row.function)}</a>
   {#if row.kind === "TEMPLATE_KIND_ACTOR"}<span class="muted">constructor</span>{/if}
 {/snippet}
-{#snippet bar(row: Row)}<Progress of={row} color={colorOf(row.function ?? "")} />{/snippet}
+{#snippet bar(row: Row)}{#if !isPaced(row)}<Progress of={row} color={colorOf(row.function ?? "")} />{/if}{/snippet}
 {#snippet counted(row: Row, state: State)}
   {#if row[state]}<a class={state === "failed" ? "bad" : "count"} href={tasks(row, state)}>{count(row[state])}</a>{:else}<span class="muted">·</span>{/if}
 {/snippet}
@@ -32,18 +33,18 @@ const timing = (ns: string | undefined) => (ns ? num(ns) : undefined);
 <Table
   name="functions"
   empty="The job has submitted no task."
-  rows={job.functions}
+  rows={job.functions?.toSorted((a, b) => Number(isInternal(a)) - Number(isInternal(b)))}
   key={(row) => `${row.kind} ${row.function}`}
   columns={[
     { name: "Function", value: (row) => row.function, cell: name },
-    { name: "Progress", cell: bar, wide: true },
+    { name: job.functions?.every(isPaced) ? "" : "Progress", cell: bar, wide: true },
     { name: "Waiting", value: (row) => num(row.waiting), format: count, cell: waiting },
     { name: "Queued", value: (row) => num(row.queued), format: count, cell: queued },
     { name: "Running", value: (row) => num(row.running), format: count, cell: running },
     { name: "Finished", value: (row) => num(row.finished), format: count, cell: finished },
     { name: "Failed", value: (row) => num(row.failed), format: count, cell: failed },
     { name: "Retries", value: (row) => num(row.retries), format: count, hidden: !job.total?.retries },
-    { name: "Total", value: (row) => num(row.submitted), format: count },
+    { name: "Submitted", value: (row) => num(row.submitted), format: count },
     { name: "Per second", value: (row) => num(row.perSecond) || undefined, format: figure, hidden: !job.total?.perSecond },
     { name: "Median", value: (row) => timing(row.medianNs), format: duration },
     { name: "95%", value: (row) => timing(row.p95Ns), format: duration },

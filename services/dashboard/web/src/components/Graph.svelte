@@ -2,7 +2,7 @@
 <script lang="ts">
 import { graphlib, layout } from "@dagrejs/dagre";
 
-import type { JobProgressJson } from "../gen/mobula/v1/activity_pb";
+import type { FunctionProgressJson, JobProgressJson } from "../gen/mobula/v1/activity_pb";
 import { count, num, plural, shortName, size } from "../lib/format";
 import { hex } from "../lib/ids";
 import { href } from "../lib/router.svelte";
@@ -12,7 +12,8 @@ import Progress from "./Progress.svelte";
 const MOST_EDGES = 80;
 const BOX = { width: 164, height: 54 };
 
-const { job, colorOf }: { job: JobProgressJson; colorOf: (name: string) => string } = $props();
+const { job, colorOf, isPaced }: { job: JobProgressJson; colorOf: (name: string) => string; isPaced: (row: FunctionProgressJson) => boolean } =
+  $props();
 const arrow = $props.id();
 const edges = $derived((job.edges ?? []).slice(0, MOST_EDGES));
 const between = $derived(edges.filter((edge) => edge.producer !== edge.consumer));
@@ -57,8 +58,8 @@ const placed = $derived.by(() => {
           <span>Other values</span><small class="muted">put, or from another node</small>
         {/if}
         {#if progress}
-          <Progress of={progress} color={colorOf(name)} />
-          <small class="muted">{count(progress.finished)} of {count(progress.submitted)}{recursive ? " · ↻ feeds itself" : ""}</small>
+          {#if !isPaced(progress)}<Progress of={progress} color={colorOf(name)} />{/if}
+          <small class="muted">{count(progress.finished)} {isPaced(progress) ? "finished" : `of ${count(progress.submitted)}`}{recursive ? " · ↻ feeds itself" : ""}</small>
         {/if}
       </div>
     {/each}

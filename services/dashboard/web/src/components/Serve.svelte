@@ -38,15 +38,16 @@ const shown = $derived(doc.deployments.filter((row) => !chosen || fullName(row) 
       { name: "Replicas", value: (row) => `${count(row.replicas?.RUNNING)} of ${count(row.target_replicas)}` },
       { name: "Requests in the last minute", value: (row) => row.last_minute?.requests ?? 0, format: count, hidden: !doc.step_s },
       { name: "Errors", value: errorShare, format: percent, cell: errors, hidden: !doc.step_s },
-      { name: "Message", value: (row) => row.message || (isFailing(row) ? "Its replicas run, but requests fail." : ""), wide: true },
+      { name: "Message", value: (row) => String(row.message || (isFailing(row) ? (row.last_error?.summary ?? "Its replicas run, but requests fail.") : "")).split("\n")[0], wide: true },
     ]}
   />
   {#if doc.omitted}<p class="muted">The list leaves out {plural(doc.omitted, "deployment")}.</p>{/if}
+  {#if doc.counted_by === "replicas"}<p class="muted">This is Ray's own Serve, so requests are counted in the replicas. Only Mobula's Serve shows queues, the time spent in them, and refused requests.</p>{/if}
   {#if chosen}<p><a href={withFilters({ deployment: "" })}>Show the charts of all deployments</a></p>{/if}
   {#if shown.length > MOST_CARDS}<p class="muted">The first {MOST_CARDS} deployments follow. A name in the table opens any other.</p>{/if}
 </Card>
 {#if doc.step_s}
   {#each shown.slice(0, MOST_CARDS) as deployment}
-    <ServeDeployment {deployment} step={doc.step_s} until={doc.until ?? 0} live={Boolean(status.live)} />
+    <ServeDeployment {deployment} step={doc.step_s} until={doc.until ?? 0} live={Boolean(status.live)} queues={doc.counted_by !== "replicas"} />
   {/each}
 {/if}

@@ -1,6 +1,6 @@
 <!-- The traffic and the replicas of one deployment. -->
 <script lang="ts">
-import { duration, figure, percent, plural, sum } from "../lib/format";
+import { duration, figure, percent, plural, sum, time } from "../lib/format";
 import { base64 } from "../lib/ids";
 import { href } from "../lib/router.svelte";
 import { type Deployment, fullName, type Replica, type Series, stateOf } from "../lib/serve";
@@ -17,9 +17,11 @@ interface Props {
   /** The Unix time at which the last point ends. */
   until: number;
   live: boolean;
+  /** Whether the length of the queues is measured. */
+  queues: boolean;
 }
 
-const { deployment, step, until, live }: Props = $props();
+const { deployment, step, until, live, queues }: Props = $props();
 const series = (name: Series) => deployment.traffic?.[name] ?? [];
 const times = $derived(series("requests").map((_, i, all) => until - (all.length - 1 - i) * step));
 const rates = $derived(series("requests").map((requests) => (requests ?? 0) / step));
@@ -36,6 +38,11 @@ const unlisted = $derived(sum(Object.values(deployment.replicas ?? {}), (n) => n
 
 <Card title={fullName(deployment)}>
   {#snippet tools()}<Status of={stateOf(deployment)} quiet={!live} />{/snippet}
+  {#if deployment.message && (deployment.status === "UNHEALTHY" || deployment.status === "DEPLOY_FAILED")}<pre class="bad">{deployment.message}</pre>{/if}
+  {#if deployment.last_error}
+    <p class="wrap"><span class="muted">Latest exception, at {time((deployment.last_error.time ?? 0) * 1e9)}:</span> <b class="bad">{deployment.last_error.summary}</b></p>
+    {#if deployment.last_error.traceback}<pre>{deployment.last_error.traceback}</pre>{/if}
+  {/if}
   {#if times.length > 1}
     <div>
       <Chart title="Requests per second" {times} format={figure} lines={[{ name: "finished", values: rates }]} />
@@ -50,7 +57,7 @@ const unlisted = $derived(sum(Object.values(deployment.replicas ?? {}), (n) => n
           { name: "p99", values: series("p99_ms"), dashed: true },
         ]}
       />
-      <Chart title="Queue length" {times} format={(n) => (Number.isInteger(n) ? figure(n) : "")} lines={[{ name: "waiting for a replica", values: series("queued") }]} />
+      {#if queues}<Chart title="Queue length" {times} format={(n) => (Number.isInteger(n) ? figure(n) : "")} lines={[{ name: "waiting for a replica", values: series("queued") }]} />{/if}
     </div>
   {:else if times.length}
     <p class="muted">There are not enough samples for a chart yet.</p>

@@ -95,9 +95,11 @@ export function language(value: string | undefined): string {
   return { go: "Go", python: "Python", typescript: "TypeScript" }[words(value)] ?? "";
 }
 
-/** Shortens the name of a function or class: it drops Go's import path, Python's main module, and the private modules of Mobula's libraries. */
+/** Shortens the name of a function or class: it drops Go's import path, Python's main module, and the private modules of the libraries. */
 export function shortName(name: string | undefined): string {
-  return (name ?? "").replace(/^([\w.~-]+\/)+(?=[\w-]+\.)/, "").replace(/^(__main__|mobula\.\w+\._\w+)\./, "");
+  return (name ?? "")
+    .replace(/^([\w.~-]+\/)+(?=[\w-]+\.)/, "")
+    .replace(/^(__main__|mobula\.\w+\._\w+|ray(\.\w+)*?\._(internal|private)(\._?[a-z]\w*)*)\./, "");
 }
 
 /** Shortens "dir/file:line" to "file:line". */

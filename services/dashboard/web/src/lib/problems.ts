@@ -135,7 +135,8 @@ function* deployments(evidence: Evidence): Generator<Problem> {
       const link = { text: fullName(row), href: pageOfDeployment(row) };
       if (isFailing(row)) {
         const counts = `${count(row.last_minute?.errors)} of ${count(row.last_minute?.requests)}`;
-        const sentence = [`${percent(errorShare(row) ?? 0)} of the requests to `, link, ` failed in the last minute (${counts}).`];
+        const cause = row.last_error ? ` ${period(String(row.last_error.summary).split("\n")[0])}` : "";
+        const sentence = [`${percent(errorShare(row) ?? 0)} of the requests to `, link, ` failed in the last minute (${counts}).${cause}`];
         yield { severity: "bad", title: "Failing requests", unixNs: 0, sentence };
       }
       if (row.status === "UNHEALTHY" || row.status === "DEPLOY_FAILED") {

@@ -22,6 +22,7 @@ export interface Deployment {
   replicas?: Record<string, number>;
   replica_list?: Replica[];
   last_minute?: { requests?: number; errors?: number };
+  last_error?: { time?: number; summary?: string; traceback?: string };
   traffic?: Partial<Record<Series, (number | null)[]>>;
 }
 
@@ -29,6 +30,8 @@ export interface ServeDocument {
   state?: string;
   omitted?: number;
   step_s?: number;
+  /** "replicas" for Ray's own Serve, whose queues are not measured. */
+  counted_by?: string;
   until?: number;
   deployments: Deployment[];
 }

@@ -12,6 +12,7 @@ import Graph from "../components/Graph.svelte";
 import Heading from "../components/Heading.svelte";
 import Id from "../components/Id.svelte";
 import JobStatus from "../components/JobStatus.svelte";
+import LibraryStatus from "../components/LibraryStatus.svelte";
 import Log from "../components/Log.svelte";
 import Notice from "../components/Notice.svelte";
 import Problems from "../components/Problems.svelte";
@@ -19,12 +20,15 @@ import TaskStream from "../components/TaskStream.svelte";
 import Waiting from "../components/Waiting.svelte";
 import { count, duration, figure, language, num, shortText, time } from "../lib/format";
 import { base64, short } from "../lib/ids";
+import { currentRuns, pacedBy } from "../lib/libraries";
 import { findProblems, jobName } from "../lib/problems";
 import { query, useSource } from "../lib/query.svelte";
 import { href } from "../lib/router.svelte";
 import { pageOfSubmission } from "../lib/submissions";
 import { seriesColor } from "../lib/theme.svelte";
 import { CLUSTER } from "../source/methods";
+
+const MOST_RUNS = 3;
 
 const { id }: { id: string } = $props();
 const source = useSource();
@@ -36,7 +40,10 @@ const progress = query("GetProgress", ofJob);
 const waiting = query("GetWaiting", ofJob);
 const actors = query("ListActors", () => ({ ...ofJob(), newestFirst: true, limit: 200 }), { every: 3 });
 const events = query("ListEvents", () => ({ ...ofJob(), limit: 100 }), { every: 3 });
+const libraries = query("ListLibraries", () => ({ jobId }), { every: 2 });
 
+const statuses = $derived(libraries.data?.statuses ?? []);
+const isPaced = $derived(pacedBy(statuses));
 const info = $derived(jobs.data?.jobs?.find((row) => row.record?.jobId === jobId));
 const record = $derived(info?.record);
 const job = $derived(progress.data?.jobs?.[0]);
@@ -44,7 +51,15 @@ const title = $derived(jobName(info) || short(id));
 const now = $derived(num(progress.data?.unixNs) || source.now());
 const command = $derived(["summary", id]);
 const problems = $derived(
-  findProblems({ now, since: 0, waiting: waiting.data, progress: progress.data, jobs: info && [info], events: events.data?.events }),
+  findProblems({
+    now,
+    since: 0,
+    waiting: waiting.data,
+    progress: progress.data,
+    jobs: info && [info],
+    events: events.data?.events,
+    libraries: statuses,
+  }),
 );
 const order = $derived(new Map(job?.functions?.map((row, index) => [row.function ?? "", index])));
 const colorOf = (name: string) => seriesColor(order.get(name) ?? 9);
@@ -53,6 +68,7 @@ const colorOf = (name: string) => seriesColor(order.get(name) ?? 9);
 <Heading kind="Job" {title}>
   <JobStatus of={record} />
   <span class="push"></span>
+  {#if statuses.length}<a href={href("libraries", { job: id })}>Libraries</a>{/if}
   <a href={href("tasks", { job: id })}>Tasks</a>
   <a href={href("logs", { job: id })}>Logs</a>
   <a href={href("memory", { job: id })}>Memory</a>
@@ -77,7 +93,7 @@ const colorOf = (name: string) => seriesColor(order.get(name) ?? 9);
     {/if}
     <Fact label="Started" text={time(record?.startedUnixNs)} />
     <Fact label="Duration" text={record && duration((num(record.endedUnixNs) || now) - num(record.startedUnixNs))} />
-    <Fact label="Finished tasks" text={job && `${count(job.total?.finished)} of ${count(job.total?.submitted)}`} />
+    <Fact label="Finished tasks" text={job && count(job.total?.finished) + (statuses.length ? "" : ` of ${count(job.total?.submitted)}`)} />
     <Fact label="Per second" text={job?.total?.perSecond ? figure(job.total.perSecond) : ""} />
     {#if record}<Fact label="Driver">{language(record.language)}{record.pid ? `, pid ${record.pid}` : ""} on <Id kind="node" id={record.node?.nodeId} /></Fact>{/if}
     {#if job?.entrypoint}<Fact label="Command"><code title={job.entrypoint}>{shortText(job.entrypoint)}</code></Fact>{/if}
@@ -86,9 +102,11 @@ const colorOf = (name: string) => seriesColor(order.get(name) ?? 9);
 
   {#if problems.length}<Card title="Problems"><Problems {problems} {now} /></Card>{/if}
 
-  <Card title="Progress" {command}>
+  {#each currentRuns(statuses).slice(0, MOST_RUNS) as status}<LibraryStatus {status} />{/each}
+
+  <Card title="Progress" note="Of the tasks that were submitted so far" {command}>
     <Answer of={progress}>
-      {#if job}<Functions {job} {colorOf} />{:else}<p class="muted">No node has counts of this job. It has submitted no task, or they were forgotten.</p>{/if}
+      {#if job}<Functions {job} {colorOf} {isPaced} />{:else}<p class="muted">No node has counts of this job. It has submitted no task, or they were forgotten.</p>{/if}
     </Answer>
   </Card>
 
@@ -103,7 +121,7 @@ const colorOf = (name: string) => seriesColor(order.get(name) ?? 9);
   {/if}
 
   {#if job?.edges?.length}
-    <Card title="Graph" note="Which function's results are arguments of which" {command}><Graph {job} {colorOf} /></Card>
+    <Card title="Graph" note="Which function's results are arguments of which" {command}><Graph {job} {colorOf} {isPaced} /></Card>
   {/if}
 
   {#if actors.data?.actors?.length}

@@ -8,11 +8,13 @@ import JobStatus from "../components/JobStatus.svelte";
 import Problems from "../components/Problems.svelte";
 import Progress from "../components/Progress.svelte";
 import Select from "../components/Select.svelte";
+import Share from "../components/Share.svelte";
 import Table from "../components/Table.svelte";
 import UsageCharts from "../components/UsageCharts.svelte";
 import type { JobInfoJson } from "../gen/mobula/v1/state_pb";
 import { count, duration, language, num, plural, time } from "../lib/format";
 import { hex } from "../lib/ids";
+import { completionOf, currentRuns, documentOf } from "../lib/libraries";
 import { findProblems, jobName } from "../lib/problems";
 import { query, useSource } from "../lib/query.svelte";
 import { href, route, withFilters } from "../lib/router.svelte";
@@ -72,7 +74,8 @@ const alive = $derived(nodes.data?.nodes?.filter((node) => node.record?.status !
 {#snippet status(job: JobInfoJson)}<JobStatus of={job.record} />{/snippet}
 {#snippet bar(job: JobInfoJson)}
   {const total = $derived(totalOf(job))}
-  {#if total}<Progress of={total} color={seriesColor(0)} />{/if}
+  {const run = $derived(currentRuns((libraries.data?.statuses ?? []).filter((status) => status.jobId === job.record?.jobId)).map(documentOf)[0])}
+  {#if run && run.state !== "FINISHED"}<Share of={completionOf(run)} />{:else if total}<Progress of={total} color={seriesColor(0)} />{/if}
 {/snippet}
 {#snippet failed(job: JobInfoJson)}
   {const total = $derived(totalOf(job))}

@@ -15,7 +15,7 @@ class Ranker:
 
     def __call__(self, number: int) -> None:
         if number % 2:
-            raise ValueError(number)
+            raise ValueError(f"<b>{number}</b> is odd")
 
 
 mobula.init()

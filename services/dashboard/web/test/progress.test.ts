@@ -1,0 +1,32 @@
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+
+import { launch, Tab } from "./browser.js";
+import { Cluster } from "./cluster.js";
+
+test("a Data job shows the share of its rows that are done, and not that of its submitted tasks", async (t) => {
+  const [browser, cluster] = [await launch(), new Cluster(["--cpus", "1"])];
+  t.after(() => Promise.all([browser.close(), cluster.close()]));
+  await cluster.ready();
+  const gate = join(cluster.dir, "gate");
+  const { job } = await cluster.run("pipeline.py", gate);
+  const tab = await Tab.open(browser, await cluster.link());
+  await tab.seesRow("jobs", /pipeline\.py.*[ ~]36%/);
+
+  await tab.go(`job/${job}`);
+  await tab.seesRow("operators", /embed\) \| ~?36% \| 360( of ~?1,000)? \| [\d.,K]+ \| ~\d/);
+  const bar = tab.page.getByRole("table", { name: "operators" }).getByRole("img").last();
+  const filled = await bar.evaluate((element) => (element.firstElementChild?.clientWidth ?? 0) / element.clientWidth);
+  assert.ok(Math.abs(filled - 0.36) < 0.01, `${filled} of the bar is filled`);
+  await tab.seesRow("functions", /MapBatches\(embed\)/);
+  assert.equal(await tab.card("Progress").getByRole("img").count(), 0);
+
+  writeFileSync(gate, "");
+  await tab.seesRow("operators", /^<b>guessed<\/b> \| ~99% \| 999 of ~1,000/);
+  await tab.seesRow("operators", /^endless \| total unknown \| 7 \|/);
+  await tab.go("libraries");
+  await tab.seesRow("operators", /embed\) \| 100% \| 1,000/);
+  await tab.close();
+});
