@@ -122,6 +122,9 @@ def multiplexed(func: F | None = None, max_num_models_per_replica: int = 3) -> F
 
     Models that are loading, or that a request still uses, count towards the limit. A request for another model may therefore have to wait. Requests
     for the same model go to the same replica while that replica has capacity.
+
+    A running request uses only the model that it asked for last. An eviction waits for its model to finish loading, and then for up to a minute
+    while requests still use it.
     """
     if not isinstance(max_num_models_per_replica, int) or (max_num_models_per_replica < 1 and max_num_models_per_replica != -1):
         raise ValueError(f"max_num_models_per_replica must be a whole number above 0, or -1, not {max_num_models_per_replica!r}")

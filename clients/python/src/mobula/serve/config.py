@@ -285,6 +285,7 @@ class HTTPOptions:
         root_path: the path prefix that a reverse proxy in front of Serve removes.
         request_timeout_s: how long a request may wait and run; beyond it the status is 408.
         client_timeout_s: how long a client may take to send its headers, and to send or take each 64 KiB of a body.
+        keep_alive_timeout_s: how long an idle connection stays open; by default 90 seconds.
         max_body_bytes: the longest body or WebSocket message; beyond it the status is 413.
         ssl_certfile: with ``ssl_keyfile``, PEM files for HTTPS.
     """

@@ -53,6 +53,16 @@ def prepare_data_loader(
 
     The batch size is per rank. A shuffling loader reshuffles after ``loader.sampler.set_epoch(epoch)``. A loader is not sharded if it reads an
     IterableDataset, or if its sampler already gives each rank its own rows. With auto_transfer, copies from pinned memory do not block.
+
+    A custom sampler is iterated once, and the ranks compare their sequences.
+
+    If the sequences are equal, each rank reads every n-th item. If they differ in a later epoch, the loader raises RuntimeError. A rank waits for
+    that comparison only if there is no torch process group, and then every rank must iterate over the loader.
+
+    If only their order differs, each rank reads every n-th item of rank 0's sequence. That sequence is broadcast in each epoch, so every rank must
+    iterate over the loader. If most rows differ in a later epoch, the loader raises RuntimeError.
+
+    If their rows differ, each rank reads all of its own. Train warns if they add up to much more than the dataset.
     """
     loader: Any = _divided(data_loader) if add_dist_sampler and get_context().world_size > 1 else data_loader
     if move_to_device and (device := get_device()).type != "cpu":
