@@ -14,9 +14,10 @@ PACKAGE = Path(mobula.__file__).parent
 # The lowest layer comes first. Public modules are above all of these layers, and the entry points of processes are above everything.
 ORDER = ("_storage", "_wire", "_values", "_session", "_runtime_env", "_calls", "_schema", "_worker", "_program", "_debug")
 BOTTOM = (
-    "_annotations", "_cloudpickle", "_extras", "_fast", "_gen", "_machine", "_moved", "_platform", "_syntax", "_task_error", "_version", "exceptions",
+    "_annotations", "_cloudpickle", "_extras", "_fast", "_gen", "_machine", "_moved", "_names", "_notebook", "_platform", "_syntax", "_task_error",
+    "_version", "exceptions",
 )  # fmt: skip
-BESIDE_PUBLIC = ("_options", "_torch_store")  # The libraries use them, and the table of options names their classes.
+BESIDE_PUBLIC = ("_documents", "_options", "_torch_store")  # The libraries use them, and the table of options names their classes.
 ENTRY = ("__main__", "_bench_process", "_cli", "_compare", "_debug_command", "_gpu_check", "_worker_process", "_zygote")
 
 # Graphs call remote functions and actors, whose ``.bind()`` creates graph nodes. This import is inside functions.
