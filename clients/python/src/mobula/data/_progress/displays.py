@@ -50,6 +50,7 @@ class Terminal:
 
     def __init__(self, terminal: TextIO) -> None:
         self._terminal = terminal
+        self._figures_width = 0  # It never shrinks, so that the bars stay in place.
 
     def show(self, stages: Sequence[StageStatus], is_paused: bool) -> None:
         if is_paused or not stages:
@@ -60,7 +61,8 @@ class Terminal:
             columns = height = 0
         stages = stages[-max(1, (height or 24) // 2) :]
         figures = [_figures(stage) for stage in stages]
-        room = (columns or 80) - max(map(len, figures)) - 3
+        self._figures_width = max(self._figures_width, *map(len, figures))
+        room = (columns or 80) - self._figures_width - 3
         bar_width = max(0, min(_BAR_WIDTH, room // 4))
         name_width = min(max(len(stage.name) for stage in stages), max(_NAME_WIDTH_MIN, room - bar_width))
         glyphs = _UNICODE_BAR if (self._terminal.encoding or "").lower().startswith("utf") else _ASCII_BAR

@@ -14,7 +14,7 @@ from collections.abc import Callable, Container, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from mobula._gen import session_pb2
-from mobula._session.process import process
+from mobula._session.process import process, successor
 from mobula.data._progress.meter import Count
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ def _write(session: Session | None, key: str, count: Count | None) -> None:
     if count is not None:
         write.op, write.value = write.OP_PUT, json.dumps([round(time.time()), *count]).encode()
     if session is not None:
-        session.queries.tell(session_pb2.Query(key_value=write))
+        successor(session).queries.tell(session_pb2.Query(key_value=write))
 
 
 class _Reporter:
@@ -147,7 +147,7 @@ class Inbox:
 
     def _ask(self, op: Any, key: str) -> list[Any]:
         query = session_pb2.Query(key_value=session_pb2.KeyValue(op=op, namespace=NAMESPACE, key=key))
-        return list(self._session.queries.ask(query, timeout=_TIMEOUT_S).entries)
+        return list(successor(self._session).queries.ask(query, timeout=_TIMEOUT_S).entries)
 
     def close(self) -> None:
         """Deletes the reports that were read last. A task that is killed cannot delete its own."""

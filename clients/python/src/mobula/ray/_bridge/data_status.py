@@ -50,15 +50,13 @@ class _MapTask:
 
 def name_actors(module: Any) -> None:
     """Removes Ray's module from the name of a pool's class, which already contains the operator's name."""
-    start_actor = module.ActorPoolMapOperator._start_actor
+    module.ActorPoolMapOperator._actor_cls = property(lambda self: vars(self)["_actor_cls"], _set_actor_class)
 
-    @functools.wraps(start_actor)
-    def start_named_actor(self: Any, *args: Any, **kwargs: Any) -> Any:
-        with contextlib.suppress(AttributeError):
-            self._actor_cls._class_name = fitting_name(self._actor_cls.__name__)
-        return start_actor(self, *args, **kwargs)
 
-    module.ActorPoolMapOperator._start_actor = start_named_actor
+def _set_actor_class(operator: Any, actor_class: Any) -> None:
+    vars(operator)["_actor_cls"] = actor_class
+    with contextlib.suppress(AttributeError):  # It is None until the operator starts.
+        actor_class._class_name = fitting_name(actor_class.__name__)
 
 
 def name_other_tasks(module: Any) -> None:
