@@ -125,3 +125,28 @@ def test_an_operator_pauses_before_a_retry(compute, tmp_path):
 
     ds = data.range(1).map_batches(flaky, compute=compute, priority=1, retry_exceptions=True, retry_delay=1.5, retry_delay_max=3)
     assert ds.take_all()[0]["pause"] >= 1.5
+
+
+def test_a_task_without_a_cpu_is_not_restarted_when_the_decision_changes(monkeypatch, tmp_path):
+    decisions = [False, True]
+
+    def update(self, *, is_stalled):
+        if not decisions:
+            (tmp_path / "go").touch()
+        elif list(tmp_path.iterdir()):
+            self.reserves = decisions.pop()
+            return not self.reserves
+        return False
+
+    def work(batch):
+        with (tmp_path / "calls").open("a") as file:
+            file.write("x")
+        while not (tmp_path / "go").exists():
+            threading.Event().wait(0.02)
+        return batch
+
+    monkeypatch.setattr("mobula.data._engine.cpus.CpuPolicy.update", update)
+    release = hold_with_actor()
+    data.from_items([0]).map_batches(work).count()
+    release()
+    assert (tmp_path / "calls").read_text() == "x"

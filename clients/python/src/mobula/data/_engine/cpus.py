@@ -1,7 +1,8 @@
 """Decides whether the tasks of a run reserve a CPU.
 
 A task that waits for a CPU respects the priorities and shares of other jobs. But actors and placement groups keep their CPUs. If they have all of
-them, and some belong to this job, a pool or a trainer would wait for its input for ever. Only then do the tasks reserve no CPU.
+them, and some belong to this job, a pool or a trainer would wait for its input for ever. The tasks then reserve no CPU.
+Neither do those of a run that starts while the cluster has no CPUs.
 """
 
 from __future__ import annotations
@@ -26,9 +27,10 @@ _CHECK_MAX_S = 16.0
 class CpuPolicy:
     """The decision for one run, whose pools may grow to ``pooled`` CPUs. It only concerns operators without ``num_cpus``."""
 
-    def __init__(self, pooled: float) -> None:
+    def __init__(self, pooled: float, *, has_cpus: bool) -> None:
         self.reserves = True
-        self._pooled, self._pause_s, self._due = pooled, CHECK_S, time.monotonic() + CHECK_S
+        self._may_reserve_again = has_cpus and not pooled
+        self._pause_s, self._due = CHECK_S, time.monotonic() + CHECK_S
         free = mobula.available_resources().get("CPU", 0)
         if 0 < pooled <= free < pooled + 1:  # The pools will take all CPUs that are free.
             self.reserves = not _are_all_held(pooled)
@@ -37,7 +39,7 @@ class CpuPolicy:
 
     def update(self, *, is_stalled: bool) -> bool:
         """Decides again if it is time. Reports whether the tasks have just stopped reserving CPUs."""
-        may_change = is_stalled if self.reserves else not self._pooled
+        may_change = is_stalled if self.reserves else self._may_reserve_again
         if not may_change or time.monotonic() < self._due:
             return False
         reserved, self.reserves = self.reserves, not _are_all_held(0)

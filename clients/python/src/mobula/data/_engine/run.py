@@ -67,7 +67,7 @@ class Run:
 
         self.widest = max([self.cpus, min(growth.possible.cpus, _PLANNED_WIDTH_MAX), *(self.width(compute) for _, compute in operators)])
         pooled = sum(compute.needs().get("CPU", 0) * growth.possible.width(compute) for _, compute in operators if compute.pool)
-        self._cpu_policy = CpuPolicy(pooled)
+        self._cpu_policy = CpuPolicy(pooled, has_cpus=any(node.room({"CPU": 1}) for node in growth.capacity.present))
 
     def _budget_bytes(self) -> int:
         options = self._context.execution_options
@@ -87,6 +87,11 @@ class Run:
                 self._warn("%s runs in %d actors, not %d: there is no room for more with %s", name, most, compute.pool.min_size, compute.needs())
             return Pool(name, steps, compute.options, compute.pool, width)
         return Tasks(name, steps, compute.options, width, self._cpu_policy)
+
+    @property
+    def reserves_cpus(self) -> bool:
+        """Whether a new task without ``num_cpus`` reserves a CPU."""
+        return self._cpu_policy.reserves
 
     def share_bytes(self) -> int:
         """Returns how much each stage may hold."""

@@ -37,7 +37,7 @@ class _Task:
     key: str  # of the reports of its current stream
     rows: int = 0  # counted up to its last resumable position
     later_rows: int = 0
-    has_given: bool = False  # its current stream has given an item
+    may_await_cpu: bool = False  # its current stream reserves a CPU, and has given nothing yet
     has_ended: bool = False
     is_resuming: bool = False  # it was started again, and its new stream has given nothing yet
 
@@ -108,6 +108,7 @@ class Stage:
         return following
 
     def _submit(self, task: _Task, position: Position) -> None:
+        task.may_await_cpu = self._run.reserves_cpus
         self._running[self.workers.start(task.work, task.context, position, Channel.of(task.key, self.workers.size_max))] = task
 
     def _start(self, work: Sequence[Work], index: int) -> _Task:
@@ -165,7 +166,7 @@ class Stage:
             if ref is not None:
                 mobula.get(ref)  # which raises the task's error
             return
-        task.is_resuming, task.has_given = False, True
+        task.is_resuming = task.may_await_cpu = False
         if label := receiver.receive(ref):
             self._record(task, label)
         elif receiver.is_broken:
@@ -192,7 +193,7 @@ class Stage:
         position, key = task.receiver.resume(), self._run.progress.new_key()
         self.progress.task_reached(task.key, Count(position.input_rows, task.rows))
         self.progress.task_resumed(task.key, key)
-        task.key, task.later_rows, task.is_resuming, task.has_given = key, 0, True, False
+        task.key, task.later_rows, task.is_resuming = key, 0, True
         self._submit(task, position)
 
     def restart_queued(self) -> None:
@@ -200,7 +201,7 @@ class Stage:
         if self.compute.pool or "num_cpus" in self.compute.options:
             return
         for stream, task in list(self._running.items()):
-            if not task.has_given and not stream._ready():
+            if task.may_await_cpu and not stream._ready():
                 del self._running[stream]
                 self.workers.abandon(stream)
                 self._resume(task)
