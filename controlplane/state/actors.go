@@ -49,6 +49,7 @@ func (s *State) createActor(c *mobulav1.CreateActor) *mobulav1.CommandResult {
 		Spec:           c.GetSpec(),
 		CreatedUnixNs:  s.now,
 	}
+	awaitClaim(s, actor)
 	s.putActor(actor)
 	if c.GetName() != "" {
 		if former, _ := s.holder(c.GetNamespace(), c.GetName()); former.GetWaiting() {
@@ -93,7 +94,7 @@ func (s *State) markActorAlive(c *mobulav1.MarkActorAlive) *mobulav1.CommandResu
 			c.GetIncarnation(), c.GetActorId(), actor.GetWorkerId()), actor)
 	}
 	next := proto.CloneOf(actor)
-	next.Status = mobulav1.ActorStatus_ACTOR_STATUS_ALIVE
+	next.Status, next.Unclaimed = mobulav1.ActorStatus_ACTOR_STATUS_ALIVE, false
 	next.Node, next.WorkerId, next.Pid = node.GetRef(), c.GetWorkerId(), c.GetPid()
 	s.putActor(next)
 	return about(ok(), next)
@@ -140,6 +141,7 @@ func (s *State) restartActor(a *mobulav1.ActorRecord, cause *mobulav1.Cause, by 
 		next.Spared++
 	}
 	next.WorkerId, next.Pid = nil, 0
+	awaitClaim(s, next)
 	s.putActor(next)
 	return next
 }
@@ -191,19 +193,24 @@ func (s *State) transferActor(c *mobulav1.InheritActor) *mobulav1.CommandResult 
 	}
 	actor = s.restartActor(actor, cause, newOwner.GetRef())
 	r := about(ok(), actor)
-	if c.GetSpareShutdown() {
+	if c.GetSpareShutdown() || actor.GetUnclaimed() { // Results before version 6 have no other count.
 		r.Spared = actor.GetSpared()
 	}
 	return r
 }
 
 // lossOf returns the cause of the restart of an actor that was lost with its node. If spareShutdown is set, an orderly shutdown counts as a drain.
+// So does the loss of a node that had not begun the incarnation.
 func lossOf(a *mobulav1.ActorRecord, spareShutdown bool) *mobulav1.Cause {
 	// The node's record may describe a later epoch by now, so only the cause that endEpoch gave the actor says how the node stopped.
 	if orderly := epochText(a.GetNode()) + shutDown; spareShutdown && strings.HasPrefix(a.GetCause().GetMessage(), orderly) {
 		return &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_DRAINED, Message: orderly, Node: a.GetNode()}
 	}
-	return &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: epochText(a.GetNode()) + " was lost", Node: a.GetNode()}
+	cause := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: epochText(a.GetNode()) + " was lost", Node: a.GetNode()}
+	if a.GetUnclaimed() {
+		cause.Kind = mobulav1.CauseKind_CAUSE_KIND_DRAINED
+	}
+	return cause
 }
 
 // hasItsName reports whether an actor has no name, or its name still refers to it.

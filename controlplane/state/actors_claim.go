@@ -9,6 +9,11 @@ import (
 // knowsClaims reports whether the rules of the entry know ClaimActor.
 func (s *State) knowsClaims() bool { return s.version == 0 || s.version >= 4 }
 
+// awaitClaim notes in a new version of a record that the incarnation has no host yet. Before version 6, records do not say that.
+func awaitClaim(s *State, a *mobulav1.ActorRecord) {
+	a.Unclaimed = a.GetMaxRestarts() != 0 && (s.version == 0 || s.version >= 6)
+}
+
 // claimActor changes the node or the owner of an actor.
 func (s *State) claimActor(c *mobulav1.ClaimActor) *mobulav1.CommandResult {
 	node, refused := s.liveNode(c.GetNode())
@@ -30,7 +35,7 @@ func (s *State) claimActor(c *mobulav1.ClaimActor) *mobulav1.CommandResult {
 	isOwner, isHost := epochKey(actor.GetHome()) == epochKey(node.GetRef()), epochKey(actor.GetNode()) == epochKey(node.GetRef())
 	switch kind := c.GetKind(); {
 	case kind == mobulav1.ClaimActor_KIND_HOST && !started:
-		next.Node = node.GetRef()
+		next.Node, next.Unclaimed = node.GetRef(), false
 	case kind == mobulav1.ClaimActor_KIND_OWN && (ownerIsGone != nil || isOwner || epochKey(actor.GetHome()) == epochKey(c.GetPreviousOwner())):
 		next.Home = node.GetRef()
 	case kind == mobulav1.ClaimActor_KIND_RELEASE && isOwner && !isHost:
@@ -42,9 +47,11 @@ func (s *State) claimActor(c *mobulav1.ClaimActor) *mobulav1.CommandResult {
 		return about(refuse(mobulav1.ResultCode_RESULT_CODE_CONFLICT, "actor %x belongs to another node, or runs on another node", c.GetActorId()), actor)
 	case ownerIsGone != nil:
 		lost := &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: epochText(actor.GetHome()) + " was lost", Node: actor.GetHome()}
-		return about(ok(), durableOf(s).loseActor(actor, lost))
+		awaitClaim(s, next)
+		return about(ok(), durableOf(s).loseActor(next, lost))
 	default:
 		next.Node = actor.GetHome()
+		awaitClaim(s, next)
 	}
 	s.putActor(next)
 	return about(ok(), next)

@@ -39,6 +39,7 @@ func durableRig(t *testing.T) *rig {
 	c.GetCreateActor().MaxRestarts = 1
 	r.ok(c)
 	r.ok(putSpec(claimed))
+	r.ok(claim(claimHost, 4, 0))
 	r.ok(descendant(21, 10, 3, "child"))
 	return r
 }
@@ -78,9 +79,25 @@ func TestAWaitingActorIsOfferedToOneNodeAfterTheOther(t *testing.T) {
 	if a := r.actor(claimed); a.GetWaiting() || len(a.GetDeclined()) > 0 || string(a.GetJobId()) != string(id16(10)) {
 		t.Errorf("the record is %v", a)
 	}
+	second := claim(claimHost, 5, 0)
+	second.GetClaimActor().Incarnation = 2
+	r.ok(second)
 	r.ok(nodeDead(5, 1))
 	if r.actor(claimed).GetWaiting() || r.s.keys.len() > 0 {
 		t.Error("an actor without a restart waits, or keeps its spec")
+	}
+}
+
+func TestANodeThatIsLostBeforeItsClaimUsesNoRestart(t *testing.T) {
+	t.Parallel()
+	r := durableRig(t)
+	r.ok(nodeDead(4, 1))
+	r.ok(inheritWaiting(4, 3))
+	r.ok(nodeDead(3, 1))
+	r.wantOffer(1)
+	r.ok(inheritWaiting(3, 1))
+	if a := r.actor(claimed); a.GetIncarnation() != 3 || a.GetRestarts()-a.GetSpared() != 1 {
+		t.Errorf("the record is %v", a)
 	}
 }
 

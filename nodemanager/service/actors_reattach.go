@@ -197,7 +197,8 @@ func (hf *hostFinder) afterLoss(x *hostSearch) error {
 			hf.actors.end(a, a.Identity().Recorded(record), false)
 			return
 		}
-		spared := x.lost.Spares(&a.Actor) || x.absent && !x.started
+		unclaimed := record.GetUnclaimed() && record.GetIncarnation() <= a.Incarnation()
+		spared := x.lost.Spares(&a.Actor) || !x.started && (x.absent || unclaimed)
 		a.noteHostLost(spared)
 		hf.lifecycle.Routing().HostLost(&a.Actor, incarnation, spared, x.cause, hf.loop.now())
 		hf.loop.applyLifecycleEffects()

@@ -142,6 +142,15 @@ func (dp *dispatcher) postpone(t *task) bool {
 	return true
 }
 
+// claimIncarnation records that a constructor is about to run, so that the loss of this node uses a restart. Otherwise a constructor that takes
+// its machine down would be tried on every node. actorHandover has already claimed a constructor that a peer has sent.
+func (dp *dispatcher) claimIncarnation(t *task) {
+	if a := t.actor(); a.Movable() && keepsDetached(dp.shared) && !t.isForwardedCreation() {
+		m := &mobulav1.ClaimActor{ActorId: a.id[:], Kind: mobulav1.ClaimActor_KIND_HOST, Node: dp.nodeRef(), Incarnation: a.Incarnation()}
+		dp.actors.note(a, &mobulav1.Command{Kind: &mobulav1.Command_ClaimActor{ClaimActor: m}})
+	}
+}
+
 // sendExecute gives a task a handle and sends it to its worker. If an argument was lost and has failed since the task was queued, the task
 // fails instead.
 func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32) {
@@ -161,8 +170,11 @@ func (dp *dispatcher) sendExecute(t *task, w *worker, lane uint32, gpus []uint32
 	if t.tmpl.kind != mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		w.onDispatch(t, dp.loop.now())
 	}
+	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
+		dp.claimIncarnation(t)
+	}
 	dp.oom.Watch()
-	if s == nil || w.Exiting() {
+	if s == nil || w.Exiting() || dp.lease.isOverAt(dp.loop.now()) { // After the lease, the guard has not killed a worker that is new.
 		t.MarkUnsent() // The process is exiting. workerEnded decides what happens to the task.
 		return
 	}

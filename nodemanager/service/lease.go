@@ -11,7 +11,7 @@ var errLeaseOver = errors.New("the node's lease has expired")
 
 // nodeLease says whether the node may still act for its cluster. Once the lease is over, other nodes may have taken over the node's work, and
 // all that it sees is misleading: its workers were killed and its links look broken. So the node then sends no command and no frame to a peer,
-// and only waits to be closed. ADR 47 has the design.
+// starts no work, and only waits to be closed. ADR 47 has the design.
 //
 // Invariant: a lease that was seen to be over is never renewed.
 //

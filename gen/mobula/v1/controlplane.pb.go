@@ -1665,7 +1665,9 @@ type ActorRecord struct {
 	// The node that was asked to restart a waiting actor; empty if every node has declined or is draining.
 	OfferedTo *NodeRef `protobuf:"bytes,23,opt,name=offered_to,json=offeredTo,proto3" json:"offered_to,omitempty"`
 	// The live nodes that have declined a waiting actor.
-	Declined      []*NodeRef `protobuf:"bytes,24,rep,name=declined,proto3" json:"declined,omitempty"`
+	Declined []*NodeRef `protobuf:"bytes,24,rep,name=declined,proto3" json:"declined,omitempty"`
+	// Whether it may restart, and no node has claimed its current incarnation. The loss of its node then uses no restart.
+	Unclaimed     bool `protobuf:"varint,25,opt,name=unclaimed,proto3" json:"unclaimed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1866,6 +1868,13 @@ func (x *ActorRecord) GetDeclined() []*NodeRef {
 		return x.Declined
 	}
 	return nil
+}
+
+func (x *ActorRecord) GetUnclaimed() bool {
+	if x != nil {
+		return x.Unclaimed
+	}
+	return false
 }
 
 // NameRecord is an actor's name. It is deleted when its actor dies, with one exception. If the actor died with its node, the name keeps pointing to
@@ -8330,7 +8339,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x0eended_revision\x18\n" +
 	" \x01(\x04R\rendedRevision\x12&\n" +
 	"\x05cause\x18\v \x01(\v2\x10.mobula.v1.CauseR\x05cause\x12\x12\n" +
-	"\x04open\x18\f \x01(\bR\x04open\"\xa0\x06\n" +
+	"\x04open\x18\f \x01(\bR\x04open\"\xbe\x06\n" +
 	"\vActorRecord\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12.\n" +
@@ -8357,7 +8366,8 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\awaiting\x18\x16 \x01(\bR\awaiting\x121\n" +
 	"\n" +
 	"offered_to\x18\x17 \x01(\v2\x12.mobula.v1.NodeRefR\tofferedTo\x12.\n" +
-	"\bdeclined\x18\x18 \x03(\v2\x12.mobula.v1.NodeRefR\bdeclined\"\x87\x01\n" +
+	"\bdeclined\x18\x18 \x03(\v2\x12.mobula.v1.NodeRefR\bdeclined\x12\x1c\n" +
+	"\tunclaimed\x18\x19 \x01(\bR\tunclaimed\"\x87\x01\n" +
 	"\n" +
 	"NameRecord\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +

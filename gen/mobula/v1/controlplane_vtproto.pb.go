@@ -863,6 +863,18 @@ func (m *ActorRecord) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Unclaimed {
+		i--
+		if m.Unclaimed {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xc8
+	}
 	if len(m.Declined) > 0 {
 		for iNdEx := len(m.Declined) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Declined[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -7429,6 +7441,9 @@ func (m *ActorRecord) SizeVT() (n int) {
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
+	if m.Unclaimed {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -11814,6 +11829,17 @@ func (m *ActorRecord) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 25:
+			if wireType != 0 {
+				return wireTypeError(wireType, "Unclaimed")
+			}
+			var v int
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
+			}
+			m.Unclaimed = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

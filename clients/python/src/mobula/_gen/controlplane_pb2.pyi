@@ -289,7 +289,7 @@ class JobRecord(_message.Message):
     def __init__(self, job_id: _Optional[bytes] = ..., status: _Optional[_Union[JobStatus, str]] = ..., namespace: _Optional[str] = ..., program: _Optional[str] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., pid: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., started_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., ended_revision: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., open: bool = ...) -> None: ...
 
 class ActorRecord(_message.Message):
-    __slots__ = ("actor_id", "job_id", "status", "name", "namespace", "detached", "max_restarts", "restarts", "incarnation", "node", "worker_id", "pid", "spec", "created_unix_ns", "ended_unix_ns", "ended_revision", "cause", "home", "spared", "outlives_driver", "waiting", "offered_to", "declined")
+    __slots__ = ("actor_id", "job_id", "status", "name", "namespace", "detached", "max_restarts", "restarts", "incarnation", "node", "worker_id", "pid", "spec", "created_unix_ns", "ended_unix_ns", "ended_revision", "cause", "home", "spared", "outlives_driver", "waiting", "offered_to", "declined", "unclaimed")
     ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
@@ -314,6 +314,7 @@ class ActorRecord(_message.Message):
     WAITING_FIELD_NUMBER: _ClassVar[int]
     OFFERED_TO_FIELD_NUMBER: _ClassVar[int]
     DECLINED_FIELD_NUMBER: _ClassVar[int]
+    UNCLAIMED_FIELD_NUMBER: _ClassVar[int]
     actor_id: bytes
     job_id: bytes
     status: ActorStatus
@@ -337,7 +338,8 @@ class ActorRecord(_message.Message):
     waiting: bool
     offered_to: NodeRef
     declined: _containers.RepeatedCompositeFieldContainer[NodeRef]
-    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., status: _Optional[_Union[ActorStatus, str]] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., detached: bool = ..., max_restarts: _Optional[int] = ..., restarts: _Optional[int] = ..., incarnation: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., spec: _Optional[bytes] = ..., created_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., ended_revision: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., home: _Optional[_Union[NodeRef, _Mapping]] = ..., spared: _Optional[int] = ..., outlives_driver: bool = ..., waiting: bool = ..., offered_to: _Optional[_Union[NodeRef, _Mapping]] = ..., declined: _Optional[_Iterable[_Union[NodeRef, _Mapping]]] = ..., **kwargs) -> None: ...
+    unclaimed: bool
+    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., status: _Optional[_Union[ActorStatus, str]] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., detached: bool = ..., max_restarts: _Optional[int] = ..., restarts: _Optional[int] = ..., incarnation: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., spec: _Optional[bytes] = ..., created_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., ended_revision: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., home: _Optional[_Union[NodeRef, _Mapping]] = ..., spared: _Optional[int] = ..., outlives_driver: bool = ..., waiting: bool = ..., offered_to: _Optional[_Union[NodeRef, _Mapping]] = ..., declined: _Optional[_Iterable[_Union[NodeRef, _Mapping]]] = ..., unclaimed: bool = ..., **kwargs) -> None: ...
 
 class NameRecord(_message.Message):
     __slots__ = ("namespace", "name", "actor_id", "actor")

@@ -889,6 +889,13 @@ export declare type ActorRecord = Message<"mobula.v1.ActorRecord"> & {
    * @generated from field: repeated mobula.v1.NodeRef declined = 24;
    */
   declined: NodeRef[];
+
+  /**
+   * Whether it may restart, and no node has claimed its current incarnation. The loss of its node then uses no restart.
+   *
+   * @generated from field: bool unclaimed = 25;
+   */
+  unclaimed: boolean;
 };
 
 /**
@@ -1065,6 +1072,13 @@ export declare type ActorRecordJson = {
    * @generated from field: repeated mobula.v1.NodeRef declined = 24;
    */
   declined?: NodeRefJson[];
+
+  /**
+   * Whether it may restart, and no node has claimed its current incarnation. The loss of its node then uses no restart.
+   *
+   * @generated from field: bool unclaimed = 25;
+   */
+  unclaimed?: boolean;
 };
 
 /**
