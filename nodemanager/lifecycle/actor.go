@@ -77,6 +77,7 @@ type Actor struct {
 	restarts          int32  // restarts that remain; -1 means no limit
 	uncountedRestarts uint32 // restarts caused by draining nodes, which do not count against the limit
 	creation          *Task  // the first creation task
+	unreachedTask     *Task  // the constructor task whose nodes this node cannot reach, or nil
 	restartTask       *Task  // the constructor task of a restart in progress, or nil
 	executor          *Executor
 	lane              *scheduler.Lane // the lane in which the actor was last created; nil if it never ran on this node

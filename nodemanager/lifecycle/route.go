@@ -229,7 +229,7 @@ func (r Routing) RemoteActorReleased(a *Actor) {
 
 // TakesPeerCalls reports whether the actor runs on this node, or may still start here.
 func (a *Actor) TakesPeerCalls() bool {
-	return !a.Remote() && a.state != Dead && !a.hostUnknown && (a.executor == nil || !a.executor.remote)
+	return !a.Remote() && a.state != Dead && !a.hostUnknown && !a.AwaitsConnection() && (a.executor == nil || !a.executor.remote)
 }
 
 // PeerCall is Call for a call from a remote node. a may be nil. The call is refused unless the actor takes such calls in the incarnation

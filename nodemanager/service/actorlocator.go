@@ -66,6 +66,9 @@ func (al *actorLocator) answer(aid id.Actor) (*mobulav1.ActorLocation, *mobulav1
 	case a.AwaitsHost():
 		m.State, m.Next = mobulav1.ActorLocation_STATE_PENDING, append(m.Next, a.placement.host.Encode())
 		return m, nil
+	case a.AwaitsConnection():
+		m.State = mobulav1.ActorLocation_STATE_PENDING
+		return m, nil
 	case a.State() == lifecycle.Alive:
 		m.Next = append(m.Next, linkBehind(a.Executor()).peerAddress())
 		return m, nil

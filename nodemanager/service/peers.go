@@ -86,7 +86,9 @@ func (pl *peerLinks) startDial(l *link) *link {
 			close(l.opened)
 			pl.backOff(j, node)
 			j.noteRefusal(node, err)
-			if !pl.loop.closing() && !j.Ended() && !l.replacesDriverLink && !j.isNodeJob() { // The driver's node refuses such a link whenever the job has ended.
+			_, refused := errors.AsType[*refusal](err)
+			expected := refused && l.replacesDriverLink // The driver's node refuses such a link whenever the job has ended.
+			if !pl.loop.closing() && !j.Ended() && !expected && !j.isNodeJob() {
 				pl.noteReachability(l, err)
 			}
 		})
@@ -134,6 +136,9 @@ func (pl *peerLinks) noteReachability(l *link, err error) {
 	pl.unavailable[l.node] = why
 	pl.log.Warn("a peer is unavailable; retrying until it is declared dead", "node", l.node, "address", l.address, "job", l.job.id, "error", err)
 }
+
+// whyUnavailable returns why the latest attempt to connect to a peer has failed, or "" if it has not.
+func (pl *peerLinks) whyUnavailable(node id.Node) string { return pl.unavailable[node] }
 
 // describeJob returns the Hello that tells a peer how to start workers for a job.
 func (pl *peerLinks) describeJob(j *job) *mobulav1.Hello {

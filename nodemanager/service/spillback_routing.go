@@ -1,9 +1,7 @@
 package service
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -51,62 +49,6 @@ func (sb *spillback) reroute(t *template) {
 		if l.session != nil {
 			sb.reportCapacity(l.session, t, true)
 		}
-	}
-}
-
-// connectTargets connects a job to the nodes to which a template's tasks are restricted.
-func (sb *spillback) connectTargets(t *template) {
-	j := t.job
-	for _, node := range t.routing.targets {
-		if sb.loop.now() < j.spillback.selection.unavailableUntil[node] || slices.ContainsFunc(j.links, func(l *link) bool { return l.node == node && !l.draining }) {
-			continue
-		}
-		sb.peers.backOff(j, node) // prevents a second attempt while this one is in progress
-		began, inGroup := sb.loop.now(), t.group != nil
-		sb.loop.goBackground(func() {
-			ctx, cancel := context.WithTimeout(sb.ctx, dialTimeout)
-			defer cancel()
-			record, err := sb.peers.liveNode(ctx, node)
-			if record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING && !inGroup { // See sendsDespiteDrain.
-				err = &noNodeError{node: node, drained: true}
-			} else if err == nil {
-				_, err = sb.peers.linkTo(ctx, j, node)
-				sb.loop.locked(func() { // A soft affinity waits only as long as an outage may last.
-					soft := t.options.GetSchedulingStrategy().GetNodeAffinity().GetSoft()
-					if t.routing.noteDial(began, sb.loop.now(), err) >= dialTimeout+sb.cfg.ExtraLease && soft {
-						sb.targetGone(t, &noNodeError{node: node})
-					}
-				})
-			}
-			if gone, ok := errors.AsType[*noNodeError](err); ok {
-				sb.loop.locked(func() { sb.targetGone(t, gone) })
-			}
-		})
-	}
-}
-
-// noteDial records the result of an attempt to connect to a live target, and returns for how long the attempts have failed.
-func (r *templateRouting) noteDial(began, now int64, err error) time.Duration {
-	if err == nil {
-		r.unreachableSince = 0
-		return 0
-	}
-	r.unreachableSince = cmp.Or(r.unreachableSince, began)
-	return time.Duration(now - r.unreachableSince)
-}
-
-// targetGone handles a template whose target node is dead, draining or unreachable. With a soft affinity its tasks may run anywhere, and otherwise they
-// fail.
-func (sb *spillback) targetGone(t *template, gone *noNodeError) {
-	affinity := t.options.GetSchedulingStrategy().GetNodeAffinity()
-	switch {
-	case t.job.Ended() || affinity == nil: // The bundles of a placement group get another node.
-	case affinity.GetSoft():
-		t.routing.anywhere = true
-		sb.reclassify(t)
-	default:
-		t.routing.noNode = gone.refusal(t)
-		sb.reclassify(t)
 	}
 }
 

@@ -74,11 +74,11 @@ type templateRouting struct {
 	spreadTurn int                  // the node that got the last task
 	selection  selectionBackoff
 	preference preference
+	outage     targetOutage
 	classes    []*scheduler.Class // every class that the template has had
 
-	unreachableSince int64 // when the failing attempts to connect to a target began, or 0
-	nextIdleSearch   int64 // the earliest time at which overdue tasks cause another search for an idle node
-	unbatched        int   // how many tasks peers have returned; as many of the next tasks are not forwarded in batches
+	nextIdleSearch int64 // the earliest time at which overdue tasks cause another search for an idle node
+	unbatched      int   // how many tasks peers have returned; as many of the next tasks are not forwarded in batches
 
 	startError    *mobulav1.ErrorValue // set while this node counts as unable to start workers for the tasks
 	refusals      refusalExpiry
