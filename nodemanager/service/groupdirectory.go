@@ -318,13 +318,13 @@ func (gd *groupDirectory) await(ctx context.Context, j *job, group [16]byte, lim
 // isAlone reports whether a job has its driver on this node, and no link to another.
 func (j *job) isAlone() bool { return j.driverLink == nil && len(j.links) == 0 }
 
-// isGone reports whether a durable actor's placement group is not detached or has been removed. group is nil if the actor has none.
+// isGone reports whether a durable actor's placement group has been removed, or has no record. group is nil if the actor has none.
 func (gd *groupDirectory) isGone(ctx context.Context, group []byte) (bool, error) {
 	if len(group) == 0 {
 		return false, nil
 	}
 	record, err := gd.read(ctx, groupKey(group)) // The watch may be behind, and the actor's restart must find the group.
-	return err == nil && (!record.GetDetached() || record.GetRemoved()), err
+	return err == nil && (record == nil || record.GetRemoved()), err
 }
 
 // needDriver reports whether a job has groups that are removed when its driver exits.
