@@ -20,7 +20,8 @@ type Args struct {
 	dec      codec.Decoder
 	options  codec.Options
 	resolved []*mobulav1.ResolvedArg
-	opened   []Opened // the argument list, then the values of the ref arguments, in order
+	opened   []Opened  // the argument list, then the values of the ref arguments, in order
+	first    [1]Opened // the array behind opened, unless the call has ref arguments
 	loans    []*segment.Loan
 	count    int
 	at       int
@@ -33,6 +34,7 @@ type Args struct {
 // is nil if there are none.
 func NewArgs(rt *Runtime, f *Func, m *mobulav1.Execute, b session.Blocker) (*Args, *session.Scope, error) {
 	in := &Args{rt: rt, resolved: m.GetResolved(), fn: f}
+	in.opened = in.first[:0]
 	var inside []byte
 	open := func(encoded []byte) error {
 		o, err := rt.Open(encoded)

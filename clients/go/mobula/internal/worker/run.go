@@ -318,9 +318,10 @@ func (w *Worker) context(base context.Context, c *call) (context.Context, teleme
 	if err != nil {
 		return nil, telemetry.Active{}, err
 	}
+	c.blocker = blocker{w: w, c: c}
 	t := &core.Task{
 		ID: tid, Attempt: m.GetAttempt(), Handle: m.GetHandle(), Func: c.tmpl.f, Incarnation: m.GetIncarnation(),
-		Resources: m.GetResources(), MayRunAgain: m.GetMayRunAgain(), Blocker: &blocker{w: w, c: c},
+		Resources: m.GetResources(), MayRunAgain: m.GetMayRunAgain(), Blocker: &c.blocker,
 	}
 	if t.GPUs, t.GPUIDs, err = w.gpus.assign(m.GetGpus()); err != nil {
 		return nil, telemetry.Active{}, fmt.Errorf("assign GPUs: %w", err)

@@ -88,6 +88,7 @@ type call struct {
 	stopped *cancelled
 	started time.Time
 	task    *core.Task
+	blocker blocker
 
 	runs       bool   // its task has started and has not finished
 	waitedNs   int64  // how long it waited in this process; 0 while tracing is off
