@@ -57,6 +57,7 @@ type actorSpec struct {
 type actorPlacement struct {
 	host     peerref.Ref // on the owner: the latest host whose link has closed
 	away     id.Node     // on the owner: the node to which the latest constructor was sent; zero if it has stayed here
+	creator  peerref.Ref // on a host that has become the owner: the earlier owner, whose death makes the actor an orphan
 	spared   bool        // on the owner: the host was drained or has not got the constructor, so the next restart does not count
 	kill     bool        // on the owner: a kill that allows a restart waits for the host
 	claiming bool        // on the host: this node has asked to become the owner
@@ -191,6 +192,9 @@ func (a *actor) beginHandover() (first bool) {
 
 // endHandover notes the answer to that claim.
 func (a *actor) endHandover() { a.placement.claiming = false }
+
+// noteCreator notes the node whose death makes the actor an orphan, or the zero value.
+func (a *actor) noteCreator(creator peerref.Ref) { a.placement.creator = creator }
 
 // decline notes that the actor's owner will create it elsewhere.
 func (a *actor) decline() { a.placement.declined, a.deathRecordedByPeer = true, true }

@@ -10,6 +10,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
 	"github.com/mobula-dev/mobula/nodemanager/recorder"
 )
 
@@ -148,11 +149,29 @@ func (ah *actorHandover) own(a *actor, died bool) {
 			if a.handle.Live() { // The records of this node's values may name the previous owner.
 				ah.records.write(a.handle)
 			}
-			if died && !l.draining && !a.detached() {
-				ah.orphans.add([]*task{a.creation}, nil)
+			if !l.draining && !a.detached() {
+				a.noteCreator(l.ref())
+				ah.checkCreator(a, nil)
 			}
 		}
 	})
+}
+
+// onDeath orphans the actors that the dead nodes had left to this node while they were alive. records has the node records that have changed.
+func (ah *actorHandover) onDeath(records map[id.Node]*mobulav1.NodeRecord) {
+	for a := range ah.actors.values() {
+		ah.checkCreator(a, records[a.placement.creator.Node])
+	}
+}
+
+// checkCreator orphans an actor whose earlier owner has died, unless that node's record, which may be nil, shows an orderly exit.
+func (ah *actorHandover) checkCreator(a *actor, record *mobulav1.NodeRecord) {
+	if creator := a.placement.creator; !creator.Known() || !ah.peers.hasDied(creator) {
+		return
+	}
+	if a.noteCreator(peerref.Ref{}); record.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_EXITED {
+		ah.orphans.add([]*task{a.creation}, nil)
+	}
 }
 
 // moveTo makes a session the submitter of an actor's first constructor, and so the actor's owner.

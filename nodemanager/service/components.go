@@ -569,13 +569,14 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		driverRoutes:   n.driverRoutes,
 	}
 	n.watcher = &nodeWatcher{
-		renewer: n.renewer,
-		settler: n.settler,
-		shared:  n.shared,
-		loop:    n.loop,
-		jobs:    n.jobs,
-		peers:   n.peers,
-		groups:  n.groupDirectory,
+		handover: n.handover,
+		renewer:  n.renewer,
+		settler:  n.settler,
+		shared:   n.shared,
+		loop:     n.loop,
+		jobs:     n.jobs,
+		peers:    n.peers,
+		groups:   n.groupDirectory,
 	}
 	n.cycles = &cycleFinder{
 		lenders:        n.lenders,

@@ -33,7 +33,30 @@ func (l *link) peer() orphan.Peer { return orphan.Peer(l.node.String()) }
 
 // MayLeadToWork implements orphan.Node.
 func (ov orphanView) MayLeadToWork(o *ownership.Object) bool {
-	return ov.actorOf(o) != nil || isBorrowed(o) && mayBeHandle(o)
+	return ov.actorOf(o) != nil || isBorrowed(o) && mayBeHandle(o) || len(lineageRefs(o)) > 0
+}
+
+// lineageRefs returns the objects that this node holds only so that it can reconstruct an object.
+func lineageRefs(o *ownership.Object) []*ownership.Object {
+	t, ok := o.Producer.(*task)
+	if !ok || t.recovery() == nil || t.tmpl.returns != 1 || t.Stream() != nil {
+		return nil
+	}
+	return t.recovery().Lineage().Refs
+}
+
+// isReplacedAttempt reports whether a superseded object is the result of a task that its owner has sent again after their link had closed, and
+// whether no reader can be waiting for it. The holds of readers have moved to the new result. t may be nil.
+func (ov orphanView) isReplacedAttempt(t *task, o *ownership.Object) bool {
+	successor := ov.dir().Lookup(o.ID)
+	if t == nil || t.actor() != nil || !t.isOrphan() || !t.forwardedHere() || successor == nil {
+		return false
+	}
+	holders, _ := successor.Holders()
+	return !slices.ContainsFunc(holders, func(number ownership.Session) bool {
+		s := ov.loop.session(number)
+		return s != nil && (s.link == nil || s.link.node != t.from.link.node)
+	})
 }
 
 // actorOf returns the actor whose handle an object is, or nil.
@@ -54,7 +77,7 @@ func (ov orphanView) Describe(o *ownership.Object) (d orphan.Description) {
 		addPeer(&d, l, true)
 	}
 	switch t, _ := o.Producer.(*task); {
-	case ov.dir().Lookup(o.ID) != o:
+	case ov.dir().Lookup(o.ID) != o && !ov.isReplacedAttempt(t, o):
 		d.Needed = true
 	case isBorrowed(o):
 		d.Needed = d.Needed || (x == nil || x.object != o) && (o.Value() == nil || mayBeHandle(o))
@@ -64,6 +87,8 @@ func (ov orphanView) Describe(o *ownership.Object) (d orphan.Description) {
 		ov.describeResult(&d, t, o)
 	case o.Value() == nil:
 		d.Needed = true
+	default:
+		d.Retained = slices.Clone(lineageRefs(o))
 	}
 	if a != nil && !d.Needed {
 		describeCalls(&d, a)

@@ -17,12 +17,13 @@ import (
 // It has no state. run and watch run on one background goroutine, without the lock.
 type nodeWatcher struct {
 	*shared
-	loop    *eventLoop
-	jobs    *jobTable
-	peers   *peerLinks
-	groups  *groupDirectory
-	settler *deathSettler
-	renewer *holdRenewer
+	loop     *eventLoop
+	jobs     *jobTable
+	peers    *peerLinks
+	groups   *groupDirectory
+	settler  *deathSettler
+	renewer  *holdRenewer
+	handover *actorHandover
 }
 
 // run watches the nodes until this node closes, and opens the watch again whenever it fails.
@@ -87,6 +88,7 @@ func (nw *nodeWatcher) apply(events []*mobulav1.RecordEvent, complete bool) {
 	}
 	if epochEnded {
 		nw.renewer.onDeath()
+		nw.handover.onDeath(records)
 	}
 	nw.settler.onNodeRecords(records, complete)
 }
