@@ -8,6 +8,11 @@ import (
 // travel with a forwarded task, and a node that has the task from a peer starts a retry only after that peer has counted it. The task stays
 // paused meanwhile. The retry runs on the same node as the failed attempt, where a Go task can join the children of that attempt.
 
+// announcesRetries reports whether a retry of a task may start only after it has been counted outside this node.
+func (c *Config) announcesRetries(t *Task) bool {
+	return c.FromPeer(t) || c.Recorded != nil && c.Recorded(t)
+}
+
 // Attempts returns the counts of a function task for another node.
 func (r Routing) Attempts(t *Task) *mobulav1.TaskAttempts {
 	m := &mobulav1.TaskAttempts{Attempt: t.attempt, Retries: t.retries}

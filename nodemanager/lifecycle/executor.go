@@ -249,7 +249,7 @@ func (l *Machine) retryOrFail(t *Task, cause *mobulav1.ErrorValue, c crash) {
 	switch {
 	case !verdict.Retry || t.streamStopped():
 		l.fail(t, t.crashError(cause, c.Alone))
-	case verdict.Pause > 0 || l.cfg.FromPeer(t):
+	case verdict.Pause > 0 || l.cfg.announcesRetries(t):
 		l.nextAttempt(t, cause)
 		l.pause(t, verdict.Pause, placement{front: verdict.Pause == 0, isolate: verdict.Isolate})
 	default:

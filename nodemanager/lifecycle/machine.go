@@ -20,6 +20,8 @@ type Config struct {
 	// FromPeer reports whether a remote node has sent a task. That node alone retries a call, and it must count each retry of a function task.
 	// Nil means that there are no remote nodes.
 	FromPeer func(t *Task) bool
+	// Recorded reports whether a new owner could run a function task again from a record, which must then count each retry. It may be nil.
+	Recorded func(t *Task) bool
 	// Seed returns a number that differs between tasks, from which the jitter of their retries is derived. Only a Spec with RetryDelayMax needs it.
 	Seed func(t *Task) uint64
 }
@@ -102,7 +104,8 @@ const (
 	// Reroute: the remote node of Actor has returned all calls that it had, and their route is outdated. Report MoveCalls, or Suspend if
 	// another node owns the actor.
 	Reroute
-	// AnnounceRetry: tell the remote node that has sent Task, a paused function task, of its next attempt. Report RetryCounted or Fail.
+	// AnnounceRetry: have the next attempt of Task, a paused function task, counted by the remote node that has sent it, or in its record.
+	// Report RetryCounted or Fail.
 	AnnounceRetry
 )
 

@@ -29,7 +29,7 @@ func (t *Task) PausedUntil() int64 {
 	return t.Extra.pause.until
 }
 
-// pause delays the next attempt of a task by delay nanoseconds. A peer's task then also waits for that peer, so its delay may be 0.
+// pause delays the next attempt of a task by delay nanoseconds. The delay may be 0 if the retry must be announced.
 func (l *Machine) pause(t *Task, delay int64, p placement) {
 	j := t.Spec.Job
 	l.extra(t).pause = pauseState{until: max(1, l.now+delay), index: int32(len(j.paused)), placement: p}
@@ -78,7 +78,7 @@ func (l *Machine) Resume(t *Task, now int64) {
 		}
 		return
 	}
-	if l.cfg.FromPeer(t) {
+	if l.cfg.announcesRetries(t) {
 		l.emit(Effect{Kind: AnnounceRetry, Task: t})
 		return
 	}

@@ -97,7 +97,7 @@ func (l *Machine) RemoteGone(x *Executor, tasks []*Task, cause *mobulav1.ErrorVa
 			if t.retries > 0 {
 				t.retries--
 			}
-			if l.nextAttempt(t, cause); l.cfg.FromPeer(t) {
+			if l.nextAttempt(t, cause); l.cfg.announcesRetries(t) {
 				l.pause(t, 0, placement{front: true})
 			} else {
 				l.requeue(t, placement{front: true})

@@ -416,7 +416,7 @@ func (l *Machine) retry(t *Task, e *mobulav1.ErrorValue) {
 		delay = backoff(delay, t.Spec.RetryDelayMax, t.attempt, l.cfg.Seed(t))
 	}
 	l.nextAttempt(t, e)
-	if delay > 0 || l.cfg.FromPeer(t) {
+	if delay > 0 || l.cfg.announcesRetries(t) {
 		l.pause(t, delay, placement{})
 		return
 	}

@@ -89,6 +89,24 @@ func (rs *Records) Write(s Store, r *Record) bool {
 	return true
 }
 
+// SetSpec replaces the spec in the record of a task's result, if there is such a record. The records that depend on it stay valid.
+func (rs *Records) SetSpec(s Store, oid id.Object, spec []byte) {
+	r := rs.byID[oid]
+	if r == nil {
+		return
+	}
+	old, m := r.encoded, Decode(r.encoded)
+	if len(m.GetSubmit()) == 0 {
+		return
+	}
+	m.Submit = spec
+	r.encoded = Encode(m)
+	if rs.bytes += len(r.encoded) - len(old); r.written {
+		s.Delete(oid, old) // The store never overwrites a record.
+		s.Put(oid, r.encoded)
+	}
+}
+
 // Release drops the creator's reference to a record, if there is a record and it still has that reference. Call it when the object is
 // freed. For a template, call it once the record of the first task has been added or rejected.
 func (rs *Records) Release(s Store, oid id.Object) {
@@ -127,6 +145,9 @@ func (rs *Records) remove(s Store, r *Record) {
 		s.Delete(r.id, r.encoded)
 	}
 }
+
+// Written reports whether a record, which may be nil, has been given to the store.
+func (r *Record) Written() bool { return r != nil && r.written }
 
 // Replaceable reports whether a record can be revoked without harm, because no other record depends on it.
 func (r *Record) Replaceable() bool { return r.held && r.refs == 1 }

@@ -485,7 +485,15 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		reconstruction: n.reconstruction,
 		orphans:        n.orphans,
 	}
+	n.takeOverSender = &takeOverSender{
+		shared:   n.shared,
+		loop:     n.loop,
+		recorder: n.recorder,
+		jobs:     n.jobs,
+		peers:    n.peers,
+	}
 	n.claimer = &objectClaimer{
+		sender:         n.takeOverSender,
 		jobs:           n.jobs,
 		shared:         n.shared,
 		loop:           n.loop,
@@ -511,6 +519,14 @@ func (n *Node) wire(stop context.CancelFunc, archiver artifact.Archiver) {
 		copies:         n.copies,
 		byObject:       make(map[*ownership.Object]*renewal),
 		queues:         make(map[peerref.Ref][]*renewal),
+	}
+	n.takeOverServer = &takeOverServer{
+		shared:         n.shared,
+		loop:           n.loop,
+		jobs:           n.jobs,
+		queries:        n.queries,
+		ownerTransfers: n.ownerTransfers,
+		renewer:        n.renewer,
 	}
 	n.durableFiles = &durableFiles{
 		shared:    n.shared,

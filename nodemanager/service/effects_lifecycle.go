@@ -23,7 +23,7 @@ func (n *Node) lifecycleEffect(e lifecycle.Effect) {
 	case lifecycle.Retry:
 		n.activity.onRetry(taskBehind(e.Task), e)
 		if t := taskBehind(e.Task); t.tmpl.job.lineage.records.Len() > 0 {
-			n.peering.revokeRetried(n.lineageRecords, t)
+			n.peering.recordRetry(n.lineageRecords, t)
 		}
 	case lifecycle.Unassign:
 		t, w := taskBehind(e.Task), workerBehind(e.Executor)

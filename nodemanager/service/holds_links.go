@@ -41,6 +41,9 @@ func newNodeJob(sh *shared) *job {
 	return j
 }
 
+// nodeLinks returns the record to which the node links belong. It needs no lock.
+func (pl *peerLinks) nodeLinks() *job { return pl.nodeJob }
+
 // attachNodeLink opens a node link that a peer has dialed.
 func (pl *peerLinks) attachNodeLink(s *session, l *link) {
 	pl.nodeJob.addLink(l)

@@ -85,6 +85,20 @@ func (hr *holdRenewer) borrow(o *ownership.Object, owner peerref.Ref, cause *mob
 	}
 }
 
+// borrowFromLost is borrow for an object whose owners have died one after the other.
+func (hr *holdRenewer) borrowFromLost(o *ownership.Object, lost []peerref.Ref) {
+	if last := len(lost) - 1; hr.byObject[o] == nil {
+		hr.borrow(o, lost[last], ownerDied(lost[last]))
+		hr.byObject[o].lost = slices.Clone(lost[:last])
+	}
+}
+
+// mayClaim reports whether an object has a renewal that has not made its claims yet.
+func (hr *holdRenewer) mayClaim(o *ownership.Object) bool {
+	x := hr.byObject[o]
+	return x != nil && x.counted && x.phase != askingOthers
+}
+
 // awaitSettlement implements takeoverHolder.
 func (hr *holdRenewer) awaitSettlement(o *ownership.Object) { hr.count(hr.byObject[o], false) }
 

@@ -72,7 +72,7 @@ func (lr *lineageRecords) onHeld(m *mobulav1.Hold) error {
 // write writes the record of an object that this node owns, or of an actor that it runs. It reports whether the record is new.
 func (lr *lineageRecords) write(o *ownership.Object) bool {
 	j, t := jobOf(o), taskOfObject(o)
-	if j == nil || j.Ended() || !ownedHere(j, o) && !isHandleOfLocal(o) || !j.mayOutliveNode(t) {
+	if j == nil || j.Ended() || !ownedHere(j, o) && !isHandleOfLocal(o) || !j.mayOutliveNode(t) && !isPutOfWorker(o) {
 		return false
 	}
 	r := lr.recordOf(j, o, lineageValueMax, ownertransfer.DepthMax)
@@ -124,6 +124,12 @@ func (j *job) mayOutliveNode(t *task) bool {
 	return j.driverLink != nil || j.Driverless() || t != nil && t.OutlivesDriver
 }
 
+// isPutOfWorker reports whether a task or an actor has put an object. A put does not say whether that work outlives the driver.
+func isPutOfWorker(o *ownership.Object) bool {
+	p, ok := o.Producer.(*put)
+	return ok && p.from != nil && p.from.worker != nil
+}
+
 // isHeldByPeer reports whether another node holds an object.
 func (lr *lineageRecords) isHeldByPeer(o *ownership.Object) bool {
 	holders, _ := o.Holders()
@@ -155,18 +161,6 @@ func (lr *lineageRecords) recordTask(t *task) {
 			if lr.dir.Lookup(waiting.ID) == waiting {
 				lr.write(waiting)
 			}
-		}
-	}
-}
-
-// taskRepeated is onRetry for a reconstruction.
-func (lr *lineageRecords) taskRepeated(run *task) { lr.peering.revokeRetried(lr, run) }
-
-// onRetry revokes the records of a task that has used its last retry, because a new owner would run the task once more.
-func (lr *lineageRecords) onRetry(t *task) {
-	if j := t.tmpl.job; t.actor() == nil && !t.HasRetries() {
-		for o := range t.results {
-			lr.revoke(j, o.ID)
 		}
 	}
 }
@@ -204,7 +198,7 @@ func (lr *lineageRecords) recordOf(j *job, o *ownership.Object, valueMax uint64,
 	case t != nil && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
 		// A detached actor gets no record, because durableActors stores its spec. An actor with a checkpoint gets none, because the new
 		// owner would not have the checkpoint.
-		if a := t.actor(); a != nil && a.State() != lifecycle.Dead && a.MayRestart() && !a.detached() && a.checkpoint.saved == nil {
+		if a := t.actor(); a != nil && a.State() != lifecycle.Dead && a.Movable() && !a.detached() && a.checkpoint.saved == nil {
 			r = lr.addTaskRecord(o.ID, t.tmpl, withLifetime(a.spec.raw, t), a.spec.refs, depth)
 			a.lineage.recordAttempted(r)
 		}
@@ -212,9 +206,17 @@ func (lr *lineageRecords) recordOf(j *job, o *ownership.Object, valueMax uint64,
 	case v != nil && !v.Stored && v.Size <= valueMax && !lr.overflow.onDisk(v):
 		r = lr.addRecord(j, o.ID, &mobulav1.Will{Value: lr.overflow.encoded(o)}, nil, v.Refs, depth)
 	case t != nil && t.repeatable():
-		r = lr.addTaskRecord(o.ID, t.tmpl, withLifetime(t.raw, t), t.refs, depth)
+		r = lr.addTaskRecord(o.ID, t.tmpl, lr.specOf(t), t.refs, depth)
 	}
 	return r
+}
+
+// specOf returns the spec from which a new owner would run a function task. It counts the attempts so far.
+func (lr *lineageRecords) specOf(t *task) []byte {
+	if t.Attempt() == 1 {
+		return withLifetime(t.raw, t)
+	}
+	return appendToSpec(withLifetime(t.raw, t), &mobulav1.Submit{Attempts: lr.lifecycle.Routing().Attempts(&t.Task)})
 }
 
 // withLifetime adds to the spec of a task whether the task outlives the driver.

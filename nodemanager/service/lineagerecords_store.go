@@ -19,11 +19,13 @@ type recordStore struct {
 func (s recordStore) Available() bool { return s.records.storeAvailable() }
 
 // Put implements ownertransfer.Store.
-func (s recordStore) Put(oid id.Object, encoded []byte) { s.records.queuePut(s.job, oid, encoded) }
+func (s recordStore) Put(oid id.Object, encoded []byte) {
+	s.records.queuePut(s.job, s.records.nodeRef(), oid, encoded)
+}
 
 // Delete implements ownertransfer.Store.
 func (s recordStore) Delete(oid id.Object, encoded []byte) {
-	s.records.queueDelete(oid, encoded)
+	s.records.queueDelete(s.records.key(), oid, encoded)
 }
 
 func (lr *lineageRecords) storeAvailable() bool { return lr.recorder.Available() }
@@ -32,9 +34,9 @@ func (lr *lineageRecords) storeAvailable() bool { return lr.recorder.Available()
 func (lr *lineageRecords) key() ownertransfer.Key { return ownertransfer.Key{Owner: lr.id} }
 
 // queuePut queues the pieces of a record for the control plane.
-func (lr *lineageRecords) queuePut(j *job, oid id.Object, encoded []byte) {
-	for key, piece := range lr.key().Pieces(oid, encoded) {
-		lr.queueEntry(j, lr.nodeRef(), key, piece)
+func (lr *lineageRecords) queuePut(j *job, owner *mobulav1.NodeRef, oid id.Object, encoded []byte) {
+	for key, piece := range (ownertransfer.Key{Owner: id.Node(owner.GetNodeId())}).Pieces(oid, encoded) {
+		lr.queueEntry(j, owner, key, piece)
 	}
 }
 
@@ -81,11 +83,11 @@ func (lr *lineageRecords) winners(ctx context.Context, lost id.Node, objects []i
 
 // queueDelete queues the deletion of a record. If this node is closing, the record stays until the job ends, because other nodes are
 // about to read it.
-func (lr *lineageRecords) queueDelete(oid id.Object, encoded []byte) {
+func (lr *lineageRecords) queueDelete(k ownertransfer.Key, oid id.Object, encoded []byte) {
 	if lr.loop.closing() {
 		return
 	}
-	for key := range lr.key().Pieces(oid, encoded) {
+	for key := range k.Pieces(oid, encoded) {
 		c := lr.recorder.Last().GetDeleteLineage()
 		if c == nil || len(c.TaskIds) == ownertransfer.BatchPieces*id.TaskSize {
 			c = new(mobulav1.DeleteLineage)

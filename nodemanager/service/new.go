@@ -69,7 +69,8 @@ func newNode(cfg Config, open func(*Node) (processes, error)) (*Node, error) {
 	n.cluster.serveLinks, n.cluster.closeLinks = channels.Accept, channels.Close
 	n.cluster.announceRetry, n.cluster.followJob, n.cluster.placeActor = n.retries.announce, n.follower.follow, n.restorer.onOffer
 	n.cluster.peerQuery = func(s *session, q *mobulav1.Query, r *mobulav1.Reply) bool {
-		return n.orphanRouter.onQuery(s, q, r) || n.retries.onQuery(s, q, r) || n.specs.onQuery(s, q, r) || n.reconstruction.onQuery(s, q, r)
+		return n.orphanRouter.onQuery(s, q, r) || n.retries.onQuery(s, q, r) || n.specs.onQuery(s, q, r) || n.reconstruction.onQuery(s, q, r) ||
+			n.takeOverServer.onQuery(s, q, r)
 	}
 	n.cluster.start = func() {
 		if n.cfg.Network != nil {

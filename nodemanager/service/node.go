@@ -87,8 +87,10 @@ type Node struct {
 	hosts          *hostFinder
 	handover       *actorHandover
 	ownerTransfers *ownerTransfers
+	takeOverSender *takeOverSender
 	claimer        *objectClaimer
 	renewer        *holdRenewer
+	takeOverServer *takeOverServer
 	durableFiles   *durableFiles
 	durableCode    *durableCode
 	durable        *durableActors

@@ -222,18 +222,13 @@ func (ot *objectTable) decode(s *session, oid id.Object, encoded []byte) (*owner
 				return tooManyRefsValue(count), nil
 			}
 		}
-		inside, err := id.Objects(refs)
+		inside, unknown, err := ot.findAll(s, refs)
 		if err != nil {
 			return nil, &wire.ProtocolError{Reason: err.Error()}
 		}
-		v.Refs = make([]*ownership.Object, 0, len(refs)/id.ObjectSize)
-		for r := range inside {
-			o := ot.find(s, r, false)
-			if o == nil {
-				ot.storage.discardValue(s, encoded)
-				return danglingRefValue(oid, r), nil
-			}
-			v.Refs = append(v.Refs, o)
+		if v.Refs = inside; unknown != nil {
+			ot.storage.discardValue(s, encoded)
+			return danglingRefValue(oid, *unknown), nil
 		}
 	}
 	if b := m.GetBlock(); b != nil {
@@ -264,6 +259,24 @@ func (ot *objectTable) decode(s *session, oid id.Object, encoded []byte) (*owner
 		return nil, &wire.ProtocolError{Reason: fmt.Sprintf("inline value of %d bytes", len(encoded))}
 	}
 	return v, nil
+}
+
+// findAll returns the objects in a list of ids, up to the first id that is unknown. The loop moves its function's variables to the heap, so
+// callers on the path of every task call findAll only if there are refs.
+func (ot *objectTable) findAll(s *session, packed []byte) (found []*ownership.Object, unknown *id.Object, err error) {
+	ids, err := id.Objects(packed)
+	if err != nil {
+		return nil, nil, err
+	}
+	found = make([]*ownership.Object, 0, len(packed)/id.ObjectSize)
+	for oid := range ids {
+		o := ot.find(s, oid, false)
+		if o == nil {
+			return found, new(oid), nil
+		}
+		found = append(found, o)
+	}
+	return found, nil, nil
 }
 
 // danglingRefValue returns the error for a value that contains a ref that nobody holds. The sender has broken the rule that a ref must be held

@@ -20,6 +20,7 @@ import (
 //   - If it has the value, it claims the object, so that the other holders find it.
 //   - If the object has the record of a small value, it restores the value.
 //   - If the object has the record of a task, or of an actor that is lost, it claims the task or the actor. The winner replays the record.
+//     If it lacks the record's job, it asks a node of that job to do so.
 //   - If the object is the handle of a live actor, the actor's record names the node to ask. For a waiting actor, it does so after the restart.
 //   - Otherwise it waits until the death is settled. By then every other holder has made its claim.
 //
@@ -35,6 +36,7 @@ type objectClaimer struct {
 	settler        *deathSettler
 	lineageRecords *lineageRecords
 	ownerTransfers *ownerTransfers
+	sender         *takeOverSender
 }
 
 // ownerSearch is the search for new owners of some objects of one job.
@@ -47,6 +49,7 @@ type ownerSearch struct {
 
 	transfer *ownerTransfer
 	records  ownertransfer.Loaded
+	writers  map[id.Object]peerref.Ref // the lost owner that has written each record
 	actors   map[id.Object]*mobulav1.ActorRecord
 	owners   map[id.Object]peerref.Ref // the new owners, as far as they are known
 	needed   []*ownership.Object       // the objects that only records need, and that have records of their own
@@ -84,6 +87,9 @@ func (oc *objectClaimer) begin(x *ownerSearch) {
 		ctx, cancel := context.WithTimeout(backoff.UntilDeadline(oc.ctx), oc.limits.transfer)
 		defer cancel()
 		err := untilDone(ctx, func() error { return oc.load(ctx, x, awaiting) })
+		if err == nil && oc.peers.hasDied(x.latest()) {
+			oc.delegate(ctx, x)
+		}
 		oc.loop.locked(func() { awaiting = oc.claim(x, err == nil) })
 		if err == nil {
 			err = untilDone(ctx, func() error { return oc.findOwners(ctx, x, awaiting) })
@@ -108,7 +114,7 @@ func untilDone(ctx context.Context, attempt func() error) error {
 
 // load reads the lineage records and the records of the actors among them. An owner may have been lost before it had written its own records.
 func (oc *objectClaimer) load(ctx context.Context, x *ownerSearch, wanted []id.Object) (err error) {
-	x.records = make(ownertransfer.Loaded)
+	x.records, x.writers = make(ownertransfer.Loaded), make(map[id.Object]peerref.Ref)
 	for _, owner := range x.lost {
 		records, err := oc.lineageRecords.load(ctx, ownertransfer.Key{Owner: owner.Node}, wanted)
 		if err != nil {
@@ -116,7 +122,7 @@ func (oc *objectClaimer) load(ctx context.Context, x *ownerSearch, wanted []id.O
 		}
 		for oid, r := range records {
 			if r != nil {
-				x.records[oid] = r
+				x.records[oid], x.writers[oid] = r, owner
 			}
 		}
 	}
@@ -147,7 +153,7 @@ func isLost(r *mobulav1.ActorRecord) bool {
 // claim keeps the records that this node can replay, and makes its claims. It returns the objects whose new owners must be looked up.
 func (oc *objectClaimer) claim(x *ownerSearch, loaded bool) (unknown []id.Object) {
 	if loaded {
-		x.job = oc.replayingJob(x)
+		oc.chooseJob(x)
 	}
 	oc.ownerTransfers.prepareReplay(x.transfer, x.job)
 	if !loaded {
@@ -176,19 +182,57 @@ func (oc *objectClaimer) claim(x *ownerSearch, loaded bool) (unknown []id.Object
 	return unknown
 }
 
-// replayingJob returns the job in which records are replayed. That is the job of a recorded task if this node has it, because the refs may have
-// come through another job.
-func (oc *objectClaimer) replayingJob(x *ownerSearch) *job {
-	found := x.job
+// byRecordedJob returns the objects whose tasks or actors must run again, by the job of their records.
+func (x *ownerSearch) byRecordedJob() map[id.Job][]*ownership.Object {
+	found := make(map[id.Job][]*ownership.Object)
 	for _, o := range x.objects {
 		jid, err := id.FromBytes[id.Job](x.records[o.ID].GetJobId())
-		if j := oc.jobs.get(jid); err == nil && j != nil && !j.spillback.onlyCalls {
-			if found = j; j == x.job {
-				break
-			}
+		if actor := x.actors[o.ID]; err == nil && o.Live() && ownerLost(o) && !borrowState(o).Stopped() && (isLost(actor) || actor == nil && o.Value() == nil) {
+			found[jid] = append(found[jid], o)
 		}
 	}
 	return found
+}
+
+// delegate has other nodes claim the records of the jobs that this node lacks.
+func (oc *objectClaimer) delegate(ctx context.Context, x *ownerSearch) {
+	var requests []takeOverRequest
+	oc.loop.locked(func() {
+		byJob := x.byRecordedJob()
+		for _, jid := range sortedIDs(byJob) {
+			r := takeOverRequest{Job: jid, Lost: x.lost}
+			for _, o := range byJob[jid] {
+				r.Objects = append(r.Objects, o.ID)
+			}
+			requests = append(requests, r)
+		}
+	})
+	ctx, cancel := context.WithTimeout(ctx, oc.limits.answer) // That is long enough for a silent node to be declared dead.
+	defer cancel()
+	for _, r := range requests {
+		if err := untilDone(ctx, func() error { return oc.sender.send(ctx, r) }); err != nil && oc.ctx.Err() == nil {
+			oc.log.Warn("no node of their job has taken over the objects of a lost node", "node", x.latest().Node, "job", r.Job, "error", err)
+		}
+	}
+}
+
+// chooseJob sets the job in which records are replayed, because the refs may have come through another job. If the records belong to several
+// jobs on this node, each further job gets a search of its own.
+func (oc *objectClaimer) chooseJob(x *ownerSearch) {
+	byJob := x.byRecordedJob()
+	present := slices.DeleteFunc(sortedIDs(byJob), func(jid id.Job) bool { return !oc.jobs.get(jid).runsHere() })
+	if len(present) == 0 {
+		return
+	}
+	x.job = oc.jobs.get(present[0])
+	moved := make(map[*ownership.Object]bool)
+	for _, jid := range present[1:] {
+		for _, o := range byJob[jid] {
+			moved[o] = true
+		}
+		oc.begin(&ownerSearch{job: oc.jobs.get(jid), lost: x.lost, cause: x.cause, objects: byJob[jid], holder: x.holder})
+	}
+	x.keepOnly(func(o *ownership.Object) bool { return !moved[o] })
 }
 
 // mayReplay reports whether an object has a record that this node can replay. A task or an actor needs its job and its program.
@@ -208,7 +252,7 @@ func (oc *objectClaimer) claimRecord(x *ownerSearch, all ownertransfer.Loaded, o
 	}
 	x.records[oid] = r
 	if all.IsActor(oid) {
-		oc.claimActor(x.transfer, x.actors[oid])
+		oc.claimActor(x.transfer, x.actors[oid], r)
 	} else if len(r.GetSubmit()) > 0 {
 		oc.lineageRecords.claim(x.job, x.latest(), oid.Task().Object(0))
 	}
@@ -244,8 +288,9 @@ func (oc *objectClaimer) provide(x *ownerSearch, oid id.Object) (o *ownership.Ob
 	return o, created
 }
 
-// claimActor asks the control plane whether this node may start the next incarnation of an actor.
-func (oc *objectClaimer) claimActor(x *ownerTransfer, record *mobulav1.ActorRecord) {
+// claimActor asks the control plane whether this node may start the next incarnation of an actor. If so, it adds the restarts that have
+// not counted to the spec in the actor's lineage record.
+func (oc *objectClaimer) claimActor(x *ownerTransfer, record *mobulav1.ActorRecord, lineage *mobulav1.Will) {
 	claim := x.machine.Claim(id.Actor(record.GetActorId()))
 	c := &mobulav1.InheritActor{ActorId: record.GetActorId(), From: record.GetNode().GetNodeId(), Node: oc.nodeRef()}
 	oc.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_InheritActor{InheritActor: c}}, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
@@ -254,6 +299,8 @@ func (oc *objectClaimer) claimActor(x *ownerTransfer, record *mobulav1.ActorReco
 			oc.log.Info("cannot take over an actor of a lost node", "class", record.GetClass(), "actor", claim.Actor, "reason", r.GetMessage())
 		} else if claim.Grant(r.GetIncarnation()) == ownertransfer.RecordDeath {
 			oc.ownerTransfers.recordDeath(x, claim)
+		} else {
+			lineage.Submit = appendToSpec(lineage.GetSubmit(), &mobulav1.Submit{Spared: r.GetSpared()})
 		}
 	})
 }
@@ -310,7 +357,8 @@ func (oc *objectClaimer) replay(x *ownerSearch, mayWait bool) (undecided []id.Ob
 			x.holder.borrow(o, x.owners[o.ID], x.cause)
 		}
 	}
-	oc.ownerTransfers.replay(x.transfer, x.records, x.objects)
+	oc.ownerTransfers.replay(x.transfer, maps.Clone(x.records), x.objects)
+	oc.countReplays(x)
 	x.keepOnly(func(o *ownership.Object) bool {
 		record := x.actors[o.ID]
 		if mayWait && o.Live() && ownerLost(o) && !x.owners[o.ID].Known() && (record == nil && o.Value() == nil || isLost(record) && !record.GetDetached() || record.GetWaiting()) {
@@ -322,6 +370,15 @@ func (oc *objectClaimer) replay(x *ownerSearch, mayWait bool) (undecided []id.Ob
 		return false
 	})
 	return undecided
+}
+
+// countReplays records the attempts that a replay has begun.
+func (oc *objectClaimer) countReplays(x *ownerSearch) {
+	for _, o := range slices.Concat(x.objects, x.needed) {
+		if t, r := taskOfObject(o), x.records[o.ID]; t != nil && t.from == x.transfer.submitter && len(r.GetSubmit()) > 0 {
+			oc.lineageRecords.countReplay(t, x.writers[o.ID], o.ID, r)
+		}
+	}
 }
 
 // findAfterSettlement decides about the remaining objects once all nodes have made their claims. The caller must not hold the lock.

@@ -105,7 +105,7 @@ func (ow *ownerTransfers) restoreValue(s *session, oid id.Object, encoded []byte
 	ow.replayValue(s, oid, encoded) // If this fails, the constructor fails and reports the missing object.
 }
 
-// replayTask submits a task of the lost owner again, as its second attempt, and reports whether it did.
+// replayTask submits a task of the lost owner again, which uses a retry, and reports whether it did.
 func (ow *ownerTransfers) replayTask(x *ownerTransfer, tid id.Task, m *mobulav1.Template, spec []byte) bool {
 	tmpl := ow.acquireTemplate(x, m)
 	defer ow.templates.release(tmpl)

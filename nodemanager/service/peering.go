@@ -19,7 +19,8 @@ type peeringMethods struct {
 	pull            func(*remoteObjects, *ownership.Object, func()) bool
 	forgetLocation  func(*locationTracker, *trackedValue)
 	cacheValue      func(*remoteObjects, *ownership.Object)
-	revokeRetried   func(*lineageRecords, *task)
+	recordRetry     func(*lineageRecords, *task)
+	recordRepeat    func(*lineageRecords, *task)
 	replaceOrphan   func(*nameReclaimer, *job, id.Actor) bool
 	sendDeaths      func(*remoteActors)
 	prepareDrain    func(*durableActors, context.Context)
@@ -75,7 +76,8 @@ func allPeeringMethods() peeringMethods {
 		pull:            (*remoteObjects).pullRemote,
 		forgetLocation:  (*locationTracker).forgetTracked,
 		cacheValue:      (*remoteObjects).cacheValue,
-		revokeRetried:   (*lineageRecords).onRetry,
+		recordRetry:     (*lineageRecords).onRetry,
+		recordRepeat:    (*lineageRecords).recordRepeat,
 		replaceOrphan:   (*nameReclaimer).replaceElsewhere,
 		sendDeaths:      (*remoteActors).sendQueuedNotices,
 		prepareDrain:    (*durableActors).prepareDrain,

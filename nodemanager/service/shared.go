@@ -167,6 +167,7 @@ func newShared(ctx context.Context, cfg Config) (*shared, error) {
 		lifecycle: lifecycle.New(lifecycle.Config{
 			Scheduler: sched, OOMRetry: oomRetryPolicy(cfg.Memory), LeftoverCallGrace: int64(limits.cancel), StoreBytes: cfg.StoreBytes, NewExtra: newExtras,
 			FromPeer: func(t *lifecycle.Task) bool { return taskBehind(t).countedByPeer() },
+			Recorded: func(t *lifecycle.Task) bool { return countedInRecord(taskBehind(t)) },
 			Seed: func(t *lifecycle.Task) uint64 {
 				tid := taskBehind(t).idBytes()
 				return binary.LittleEndian.Uint64(tid) + binary.BigEndian.Uint64(tid[8:])

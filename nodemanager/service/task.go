@@ -39,6 +39,7 @@ type extras struct {
 	keepsChildren    bool                // the task was cancelled without the tasks that it has submitted
 	clusterDeadlock  *mobulav1.Deadlock  // the deadlock through several nodes that this node reports for the task; it is never changed
 	orphan           *orphanMark         // set once the task's creator has died
+	recorded         bool                // a lineage record has counted a retry of the task
 	groups           []createdGroup      // the groups that the task, or the actor that it constructs, has created
 	collected        []*ownership.Object // the items that a stream holds for its result; see collectsItems
 	submitter        *task               // for the constructor of an actor: the task that its parent handle named, or nil

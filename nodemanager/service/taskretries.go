@@ -10,7 +10,7 @@ import (
 const retryMethod = "AnnounceRetry1"
 
 // taskRetries tells the owner of a forwarded function task of each retry before that retry starts. The owner then knows how many retries are
-// left if this node is lost. A node that has passed the task on counts the retry too, and answers when the node before it has answered.
+// left if this node is lost. If the task has a lineage record, the retry also waits until that record counts it.
 //
 // An announcement has no time limit of its own: it ends with its answer, or when its link closes. Only clusterRoutes leads to this component.
 type taskRetries struct {
@@ -23,12 +23,12 @@ type taskRetries struct {
 	lineageRecords *lineageRecords
 }
 
-// announce starts the retry of a paused task once its owner has counted it, or else fails the task.
+// announce starts the retry of a paused task once it is counted, or else fails the task.
 func (tr *taskRetries) announce(t *task) {
 	if t.Done() {
 		return
 	}
-	tr.askOwner(t, func(refusal *mobulav1.ErrorValue) {
+	tr.count(t, func(refusal *mobulav1.ErrorValue) {
 		switch {
 		case t.Done():
 		case refusal != nil:
@@ -38,6 +38,18 @@ func (tr *taskRetries) announce(t *task) {
 			tr.loop.applyLifecycleEffects()
 		}
 	})
+}
+
+// count calls then once everybody who could run a task again knows of its next attempt.
+func (tr *taskRetries) count(t *task, then func(refusal *mobulav1.ErrorValue)) {
+	switch {
+	case t.countedByPeer():
+		tr.askOwner(t, then)
+	case countedInRecord(t):
+		tr.lineageRecords.afterCount(func() { then(nil) })
+	default:
+		then(nil)
+	}
 }
 
 // askOwner sends the counts of an unfinished task to the peer that has forwarded it. It calls then under the lock, in a later event. Without
@@ -80,11 +92,8 @@ func (tr *taskRetries) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Reply)
 		return true
 	}
 	tr.lifecycle.Routing().RetryAnnounced(&e.task.Task, m)
-	if tr.lineageRecords.onRetry(e.task); e.task.countedByPeer() {
-		tr.askOwner(e.task, answer)
-	} else {
-		answer(nil)
-	}
+	tr.lineageRecords.onRetry(e.task)
+	tr.count(e.task, answer)
 	return true
 }
 

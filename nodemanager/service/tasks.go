@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -301,11 +302,8 @@ func (ts *taskTable) holdArgs(s *session, t *task, m *mobulav1.Submit) *mobulav1
 	if err := args.UnmarshalVTUnsafe(m.GetArgs()); err != nil {
 		return t.invalid("arguments cannot be read: " + err.Error())
 	}
-	inside, err := id.Objects(args.GetRefs())
-	if err != nil {
-		return t.invalid(err.Error())
-	}
-	if count := len(m.RefArgs) + len(args.GetRefs())/id.ObjectSize; count > 0 {
+	packed := args.GetRefs()
+	if count := len(m.RefArgs) + len(packed)/id.ObjectSize; count > 0 {
 		t.refs = make([]*ownership.Object, 0, count)
 	}
 	for _, r := range m.RefArgs {
@@ -329,13 +327,18 @@ func (ts *taskTable) holdArgs(s *session, t *task, m *mobulav1.Submit) *mobulav1
 			t.ArgFailed = true
 		}
 	}
-	for oid := range inside {
-		o := ts.objects.find(s, oid, false)
-		if o == nil {
-			return t.unknownArg(oid)
-		}
+	if len(packed) == 0 {
+		return nil
+	}
+	inside, unknown, err := ts.objects.findAll(s, packed)
+	if err != nil {
+		return t.invalid(err.Error())
+	}
+	for _, o := range inside {
 		ts.dir.Retain(o)
-		t.refs = append(t.refs, o)
+	}
+	if t.refs = append(t.refs, inside...); unknown != nil {
+		return t.unknownArg(*unknown)
 	}
 	return nil
 }
@@ -355,7 +358,7 @@ func (ts *taskTable) finish(t *task, last *lifecycle.Executor, ran int64) {
 	ts.history.add(t, last, ran)
 	ts.activity.onFinished(t)
 	ts.reconstruction.taskFinished(t)
-	if len(t.tmpl.job.links) > 0 && !t.forwardedHere() && t.tmpl.job.mayOutliveNode(t) {
+	if ts.cfg.Network != nil && !t.forwardedHere() && t.tmpl.job.mayOutliveNode(t) {
 		ts.lineageRecords.taskFinished(t)
 	}
 	t.stopTimer()
@@ -463,8 +466,8 @@ func (t *task) isPeerCall() bool {
 // errorMax is the largest size of an encoded error. The error must fit into a frame together with the frame's other fields.
 const errorMax = 512 << 10
 
-// resubmit submits a task again through an internal session. attempt is the number of the new attempt, or of the actor's new incarnation. It
-// returns nil if the spec cannot be decoded or its results cannot be entered.
+// resubmit submits a task again through an internal session. attempt is the number of the new attempt, unless the spec counts later ones, or
+// of the actor's new incarnation. It returns nil if the spec cannot be decoded or its results cannot be entered.
 func (ts *taskTable) resubmit(s *session, tmpl *template, spec []byte, attempt uint32) *task {
 	m := new(mobulav1.Submit)
 	if m.UnmarshalVT(spec) != nil || len(m.GetTaskId()) != id.TaskSize {
@@ -474,8 +477,8 @@ func (ts *taskTable) resubmit(s *session, tmpl *template, spec []byte, attempt u
 	t.Sched.Record = t
 	t.Init(&tmpl.lifecycle)
 	t.OutlivesDriver = m.GetOutlivesDriver() || tmpl.job.Driverless()
-	if t.SetAttempt(attempt); tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.MaxRetries() > 0 {
-		t.SetRetries(t.MaxRetries() - 1) // The lost owner has used the first attempt.
+	if t.SetAttempt(max(attempt, m.GetAttempts().GetAttempt()+1)); tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.MaxRetries() > 0 {
+		t.SetRetries(cmp.Or(m.GetAttempts().GetRetries(), t.MaxRetries()) - 1) // A task without a retry has no record.
 	}
 	if ts.enter(s, t, 0) != nil {
 		return nil
