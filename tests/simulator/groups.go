@@ -7,7 +7,6 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
@@ -26,14 +25,28 @@ func isClosed(view *state.View, job []byte) bool {
 	return record.GetJob().GetEndedRevision() != 0 && !record.GetJob().GetOpen()
 }
 
-// noteRecordedGroups notes the groups that a batch has recorded.
-func (h *history) noteRecordedGroups(batch *mobulav1.Batch, after *state.View) {
-	for _, c := range batch.GetCommands() {
-		if g := c.GetCreateGroup(); g != nil {
-			x := h.byID[id.Task(g.GetGroupId())]
-			x.recorded = groupRecord(after, x) != nil
+// noteRecordedGroups notes the groups that have a record, and their hosts.
+func (h *history) noteRecordedGroups(view *state.View) {
+	for _, x := range h.works {
+		if x.op.Kind != scenario.Group {
+			continue
+		}
+		record := groupRecord(view, x)
+		x.recorded = x.recorded || record != nil
+		for _, host := range record.GetHosts() {
+			isNew := func(n *node) bool { return !slices.Contains(x.bundleHosts, n) && proto.Equal(n.ref, host.GetNode()) }
+			x.bundleHosts = append(x.bundleHosts, filter(h.nodes, isNew)...)
 		}
 	}
+}
+
+// isCutOffFromBundle reports whether some work runs in a group, and its node has been cut off from a host of that group. After the loss of its
+// node, that may be any node that has had its ref.
+func (h *history) isCutOffFromBundle(x *work) bool {
+	return x.group != nil && slices.ContainsFunc(h.nodes, func(n *node) bool {
+		mayOwn := n == x.owner() || x.owner().isDown() && (x.kept[n] != 0 || x.op.Detached)
+		return mayOwn && slices.ContainsFunc(x.group.bundleHosts, func(host *node) bool { return h.cutOff(n, host) })
+	})
 }
 
 // isLostUnrecorded reports whether some work is a group whose creator's node could not reach the control plane, and was then lost.

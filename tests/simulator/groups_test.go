@@ -68,3 +68,33 @@ func TestGroupsOutliveTheirCreatorsNodes(t *testing.T) {
 		})
 	}
 }
+
+// cutOffFromBundle is a driver on node 1 with the group v2 on node 2. These nodes are cut off from each other for some time, and the driver
+// runs a script once their connection has closed.
+func cutOffFromBundle(d time.Duration, script ops, want ...string) raceCase {
+	cut := fault(scenario.Cut, 4, time.Second, 1, 2)
+	cut.Duration = d
+	return raceCase{
+		jobs: []scenario.Job{{Node: 1, Script: slices.Concat(ops{
+			{ID: 1, Kind: scenario.Task, On: 2, Body: ops{packed}, Returns: vars{2}}, get(3, 1), pause(4, 15*time.Second),
+		}, script)}},
+		faults: []scenario.Fault{cut}, want: want,
+	}
+}
+
+func TestTheWaitForAnUnreachableBundleUsesRetries(t *testing.T) {
+	t.Parallel()
+	task, actor := ops{with(inGroup(9, 2), func(o *op) { o.Retries = 3 }), get(10, 9)}, op{ID: 5, Kind: scenario.Actor, Group: 2}
+	fromThirdNode := func(retries int) ops {
+		return ops{actor, {ID: 6, Kind: scenario.Task, On: 3, Refs: vars{5}, Body: ops{call(9, 5, retries), get(10, 9)}}, get(7, 6)}
+	}
+	const unavailable = "gets an error for v9: ACTOR_UNAVAILABLE"
+	runRaces(t, map[string]raceCase{
+		"a task fails":                          cutOffFromBundle(scenario.Forever, task, "gets an error for v9: NODE_LOST"),
+		"a task outlasts the cut":               cutOffFromBundle(50*time.Second, task, "HEALED", "gets v9"),
+		"a third node's call fails":             cutOffFromBundle(scenario.Forever, fromThirdNode(0), unavailable),
+		"a third node's call keeps its retries": cutOffFromBundle(80*time.Second, fromThirdNode(3), "HEALED", "gets v9"),
+		"a call fails, and the actor starts later": cutOffFromBundle(50*time.Second,
+			ops{actor, call(9, 5, 0), get(10, 9), call(11, 5, 3), get(12, 11)}, unavailable, "HEALED", "gets v11"),
+	})
+}

@@ -64,6 +64,9 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 			}
 		}
 	}
+	if x.op.Kind == scenario.Task && kind == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST && h.isCutOffFromBundle(x) {
+		return "the task is cut off from its bundle"
+	}
 	if x.op.Kind == scenario.Task {
 		return when(slices.Contains(crashedKinds, kind) && h.lostAttempts(x) > x.op.Retries, "the task has no retries left")
 	}
@@ -164,8 +167,10 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 	switch {
 	case !h.isCommitted(owner, first):
 		return "its owner was lost before its record was committed"
-	case x.job.exited != 0:
-		return "its owner was lost, and its job has ended"
+	case x.job.exited != 0 && !h.hasDetachedActor(x.job):
+		return "its owner was lost, and its job has closed"
+	case owner == x.job.driver.node && !x.outlivesDriver:
+		return "a driver loses its refs with its node"
 	case x.op.Kind == scenario.Put && !x.op.Stored || isSmallResult:
 		return ""
 	case slices.ContainsFunc(x.passed, func(y *work) bool { return preventsRecord(y, x) }):
@@ -240,11 +245,6 @@ func (h *history) deaths(x *work) int {
 		later := x.received[slices.Index(x.received, p)+1:]
 		return p.end == crashed && p.node.isLost() && !slices.ContainsFunc(later, func(q *process) bool { return q.node == p.node })
 	})
-	if owner, last := x.owner(), len(x.received)-1; x.op.Detached && last >= 0 && x.received[last].node != owner {
-		if died := x.received[last].node.declaredDead; died != 0 && died < owner.declaredDead { // The owner may have restarted the actor.
-			deaths++
-		}
-	}
 	return deaths + count(h.hops(x), func(hop hop) bool {
 		started := slices.ContainsFunc(x.received, func(p *process) bool { return p.node == hop.to })
 		return hop.to.isLost() && !started || x.op.Retries == 0 && hop.link.broken && !h.hadStarted(x, hop.link.closed)
@@ -272,8 +272,6 @@ func (h *history) reasonToDie(x *work) string {
 	case creator.isLost() && slices.ContainsFunc(x.args, func(arg *work) bool { return arg.op.Stored }) &&
 		slices.ContainsFunc(h.hosts(x), (*node).isLost) && x.liveIncarnation() == nil:
 		return "the actor's large argument is lost with its creator and its host"
-	case creator.isLost() && !x.op.Detached && x.liveIncarnation() == nil && slices.ContainsFunc(h.hosts(x), (*node).isLost) && h.isHeldOnlyByOtherJobs(x):
-		return "no holder can restart the actor, because none has its job"
 	case len(x.runs) == 0 && x.op.GetIfExists && slices.ContainsFunc(h.named(x.op.Name), func(other *work) bool { return h.cutOff(creator, other.owner()) }):
 		return "get-if-exists cannot reach the actor that has the name"
 	case len(x.runs) == 0 && x.op.Name != "" && h.disturbed(creator, x.at, h.clock.Now()):
@@ -291,18 +289,14 @@ func (h *history) reasonToDie(x *work) string {
 	return ""
 }
 
-// isHeldOnlyByOtherJobs reports whether no live node that has had an actor's handle has run a process of the actor's job.
-func (h *history) isHeldOnlyByOtherJobs(x *work) bool {
-	return !slices.ContainsFunc(h.processes, func(p *process) bool {
-		return !p.node.isDown() && x.kept[p.node] != 0 && slices.ContainsFunc(p.runs, func(r *run) bool { return r.job == x.job })
-	})
-}
-
 // reasonToFailCall returns why a call may fail. Only the caller's node and the actor's hosts count.
 func (h *history) reasonToFailCall(x *work, kind mobulav1.ErrorKind) string {
 	for _, actor := range h.candidates(x.actor) {
 		if reason := h.reasonToDie(actor); reason != "" && (slices.Contains(deadKinds, kind) || len(actor.runs) == 0) {
 			return reason
+		}
+		if kind == mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE && h.isCutOffFromBundle(actor) {
+			return "the actor is cut off from its bundle"
 		}
 		// A call may also wait on a host that is lost while it restarts the actor.
 		interruptions := h.deaths(actor) + count(actor.received, func(p *process) bool { return p.end == crashed && p.node.isLost() })

@@ -107,6 +107,8 @@ type work struct {
 	abandoned    string // why it may be stopped as an orphan
 	// created and recorded say that the creator of a group has got its answer, and that the control plane has recorded the group.
 	created, recorded bool
+	// bundleHosts has the nodes that the record of a group has ever listed.
+	bundleHosts []*node
 	// broken says that a violation has already reported the loss of this actor. The errors of its calls are only consequences.
 	broken bool
 }

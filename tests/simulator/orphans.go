@@ -6,8 +6,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
-// This file says which work is an orphan, when an orphan may be stopped, and when it must be. It covers the deaths of processes, and not
-// those of nodes.
+// This file says which work is an orphan, when an orphan may be stopped, and when it must be. It covers the deaths of processes and
+// of nodes.
 
 // hasLostCreator reports whether the actor or the running task that has created some work was killed or has crashed. A placement group
 // also loses an actor that has exited in an orderly way.
@@ -33,6 +33,12 @@ func (x *work) isUnfinished() bool {
 		return x.liveIncarnation() != nil || len(x.runs) == 0 && x.stopped == 0
 	}
 	return x.op.HasBody() && (slices.ContainsFunc(x.runs, (*run).isRunning) || len(x.runs) == 0 && x.stopped == 0 && !x.failed)
+}
+
+// keepsItself reports whether a running actor has its own handle in its state.
+func (x *work) keepsItself() bool {
+	in := x.liveIncarnation()
+	return in != nil && slices.Contains(in.state.held(), x)
 }
 
 // subject returns the actor or the task whose script a run is. It returns nil for a driver.
@@ -138,8 +144,11 @@ func (h *history) abandonIfNameIsWanted(x *work) {
 // mustStopOrphan reports whether the nodes can tell that some work is an orphan, and what it holds.
 func (h *history) mustStopOrphan(x *work) bool {
 	r := x.parent
-	if !h.hasLostCreator(x) || r.process.node.isDown() {
+	if !h.hasLostCreator(x) {
 		return false
+	}
+	if n := r.process.node; n.isDown() {
+		return x.op.Kind == scenario.Actor && n.isLost() && !n.draining
 	}
 	if in := r.incarnation; in != nil {
 		return in.ended != 0 && (r.process.end == crashed && in.ended == r.process.exited || in.killed || in.actor.stopped != 0 && in.actor.stopped <= in.ended)
@@ -147,10 +156,10 @@ func (h *history) mustStopOrphan(x *work) bool {
 	return r.process.exited != 0 && r.finished == 0 && !r.cancelled && !r.work.isUnfinished() // A retry may join the task.
 }
 
-// orphans finds the orphans that run although nobody can reach them. A lost node or connection may hide an orphan's holders.
+// orphans finds the orphans that run although nobody can reach them. A cut that lasts may hide an orphan's holders.
 func (w *world) orphans(fail failure) {
 	h := w.history
-	if len(h.partitions) > 0 || slices.ContainsFunc(h.nodes, (*node).isDown) {
+	if slices.ContainsFunc(h.partitions, func(p *partition) bool { return p.until > h.clock.Now() }) {
 		return
 	}
 	reached := h.reachable(func(x *work) bool { return !h.mustStopOrphan(x) })
@@ -159,7 +168,7 @@ func (w *world) orphans(fail failure) {
 			continue
 		}
 		for held := range h.reachable(func(root *work) bool { return root == x }) {
-			reached[held] = reached[held] || held != x || h.isHeld(x)
+			reached[held] = reached[held] || held != x || h.isHeld(x) || x.keepsItself()
 			reached[x] = reached[x] || slices.Contains(held.contains, x)
 		}
 	}

@@ -50,21 +50,8 @@ func (w *world) hangs(fail failure) {
 		waiting = first
 	}
 	for _, r := range waiting {
-		if !w.history.awaitsUnreachableBundle(r.waiting.work) {
-			fail(hang, r.waiting.work, "%v has waited since %v in %v", r, r.waiting.since, r.waiting.op)
-		}
+		fail(hang, r.waiting.work, "%v has waited since %v in %v", r, r.waiting.since, r.waiting.op)
 	}
-}
-
-// awaitsUnreachableBundle reports whether work of a placement group may be waiting for a live node that its owner cannot reach. The work then
-// waits with a warning, as it does for missing resources.
-func (h *history) awaitsUnreachableBundle(x *work) bool {
-	if x != nil && x.op.Kind == scenario.Call {
-		x = x.actor
-	}
-	return x != nil && x.group != nil && (len(x.runs) == 0 || x.op.Kind == scenario.Task) && slices.ContainsFunc(h.nodes, func(n *node) bool {
-		return !n.isDown() && slices.ContainsFunc(h.partitions, func(p *partition) bool { return p.separates(x.owner(), n) && p.until > h.clock.Now() })
-	})
 }
 
 // survivors finds the work that should have stopped with its driver.

@@ -69,7 +69,7 @@ func (s *servers) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.B
 		return nil, err
 	}
 	after := s.Stale()
-	s.history.noteRecordedGroups(batch, after)
+	s.history.noteRecordedGroups(after)
 	if s.sender != nil {
 		s.history.trace.commands(s.sender, batch, result.GetResults())
 		s.history.checkDeadSender(s.sender, before, after)

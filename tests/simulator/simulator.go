@@ -132,7 +132,7 @@ func (w *world) play() {
 		return !w.faults.active() && !slices.ContainsFunc(w.machines, (*machine).isChanging) && w.history.isQuiet()
 	})
 	w.checkAtRest(patience, w.hangs)
-	w.checkAtRest(cleanUpTime, w.survivors, w.orphans, w.staleRecords, w.groupRecords)
+	w.checkAtRest(cleanUpTime, w.survivors, w.orphans, w.staleRecords, w.groupRecords, w.objectRecords)
 
 	w.history.event("the cluster is at rest")
 	w.settled = true
@@ -143,7 +143,7 @@ func (w *world) play() {
 		return !slices.ContainsFunc(jobs, (*job).isRunning) && !w.faults.active() && w.history.isQuiet()
 	})
 	w.checkAtRest(patience, w.hangs)
-	w.checkAtRest(cleanUpTime, w.survivors, w.orphans, w.staleRecords, w.groupRecords)
+	w.checkAtRest(cleanUpTime, w.survivors, w.orphans, w.staleRecords, w.groupRecords, w.objectRecords)
 
 	w.removeDetached()
 	w.checkAtRest(releaseTime, w.leftovers)

@@ -39,6 +39,8 @@ const (
 	sendsAfterLease  Symptom = "9: a node sends something after its lease has expired"
 	orphanRuns       Symptom = "10: an orphan runs although nobody can reach it"
 	liveWorkStops    Symptom = "10: a task is stopped although it is held or is no orphan"
+	recordIsMissing  Symptom = "11: a kept object has no record"
+	needlessRecord   Symptom = "11: an object that no other node can know has a record"
 	twoConnections   Symptom = "12: a node uses two connections to one peer"
 )
 

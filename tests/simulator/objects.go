@@ -1,0 +1,51 @@
+package simulator
+
+import (
+	"slices"
+
+	"github.com/mobula-dev/mobula/controlplane/state"
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+	"github.com/mobula-dev/mobula/tests/simulator/scenario"
+)
+
+// objectRecords checks invariant 11, which says which tasks and objects the shards store.
+func (w *world) objectRecords(fail failure) {
+	h, view := w.history, w.servers.Stale()
+	for _, x := range h.works {
+		if x.op.Kind == scenario.Group || x.op.Kind == scenario.Actor || x.owner().isDown() || x.op.Items > 0 {
+			continue
+		}
+		if recorded := hasLineageRecord(view, x); recorded && !h.isNamedElsewhere(x) {
+			fail(needlessRecord, x, "%v has a record", x)
+		} else if !recorded && h.needsRecord(x) {
+			fail(recordIsMissing, x, "%v has no record, although another node than %v keeps it", x, x.owner())
+		}
+	}
+}
+
+// hasLineageRecord reports whether the shards have the first piece of the record that the creator of some work writes.
+func hasLineageRecord(view *state.View, x *work) (found bool) {
+	for key := range (ownertransfer.Key{Owner: x.owner().machine.id()}).Pieces(x.id.Object(0), []byte{0}) {
+		record, err := view.Get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_LINEAGE, Id: key})
+		must(err)
+		found = record.GetLineage() != nil
+	}
+	return found
+}
+
+// isNamedElsewhere reports whether the ref of some work is in a value or in arguments, from where another node or a record may have got it.
+func (h *history) isNamedElsewhere(x *work) bool {
+	return slices.ContainsFunc(h.works, func(y *work) bool {
+		return slices.Contains(y.contains, x) || slices.Contains(y.passed, x) || slices.Contains(y.args, x)
+	})
+}
+
+// needsRecord reports whether some work has a small value that another node keeps, and that its job may need after the loss of its owner.
+func (h *history) needsRecord(x *work) bool {
+	owner, j := x.owner(), x.parent.job
+	if x.op.Stored || x.failed || !h.isSafe(x) || h.reasonToStop(x) != "" || j.hasEnded() && !h.hasDetachedActor(j) || owner == j.driver.node && !x.outlivesDriver {
+		return false
+	}
+	return slices.ContainsFunc(h.processes, func(p *process) bool { return p.node != owner && h.holds(p, x) })
+}

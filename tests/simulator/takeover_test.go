@@ -1,0 +1,85 @@
+package simulator
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/mobula-dev/mobula/tests/simulator/scenario"
+)
+
+func lookUp(id scenario.Var) op { return op{ID: id, Kind: scenario.Lookup, Name: "child"} }
+
+// heldByAnotherJob is a driver on node 1 with the durable actor v1 on node 3. A job on node 4 makes that actor create v20, and gets its ref.
+// Node 3 is lost, and the second job then runs a script. The first driver waits for the rest, unless it exits.
+func heldByAnotherJob(exits bool, created op, script ...op) raceCase {
+	first := ops{with(named(1, 3), durable), call(2, 1, 0), get(3, 2)}
+	if !exits {
+		first = append(first, settle(4), pause(5, time.Second))
+	}
+	create := with(call(8, 7, 0, created), func(o *op) { o.Returns = vars{20} })
+	return raceCase{
+		jobs: []scenario.Job{{Node: 1, Script: first}, {Node: 4, Script: slices.Concat(
+			ops{pause(6, time.Second), lookUp(7), create, get(9, 8), pause(10, 20*time.Second)}, script,
+		)}},
+		faults: []scenario.Fault{fault(scenario.KillNode, 10, 3*time.Second, 3, 1)},
+		want:   []string{`v20 in \S+@n3 starts`, "n3 is declared dead", `v20 in \S+ starts`}, never: []string{"gets an error"},
+	}
+}
+
+func TestWorkThatOnlyAnotherJobHoldsOutlivesItsOwner(t *testing.T) {
+	t.Parallel()
+	task, actor := op{ID: 20, Kind: scenario.Task, Retries: 1, Stored: true}, with(isolated(20, 3), restarts)
+	runRaces(t, map[string]raceCase{
+		"a task of a running driver":       heldByAnotherJob(false, task, get(11, 20)),
+		"a task after the driver's exit":   heldByAnotherJob(true, task, get(11, 20)),
+		"an actor of a running driver":     heldByAnotherJob(false, actor, call(11, 20, 0), get(12, 11)),
+		"an actor after the driver's exit": heldByAnotherJob(true, actor, call(11, 20, 0), get(12, 11)),
+	})
+}
+
+// The task has two retries. It crashes, is lost with its owner, and crashes again.
+func TestANewOwnerCountsTheEarlierAttemptsOfATask(t *testing.T) {
+	t.Parallel()
+	child := op{ID: 2, Kind: scenario.Task, Retries: 2, Isolated: true, Body: ops{pause(3, 5*time.Second)}}
+	during := func(run int, kind scenario.FaultKind) scenario.Fault {
+		f := fault(kind, 2, 2*time.Second, scenario.Here, 1)
+		f.Run = run
+		return f
+	}
+	runRaces(t, map[string]raceCase{"three attempts": {
+		jobs:   []scenario.Job{{Node: 1, Script: ops{{ID: 1, Kind: scenario.Task, On: 2, Body: ops{child}, Returns: vars{2}}, get(4, 1), get(5, 2)}}},
+		faults: []scenario.Fault{during(1, scenario.CrashWorker), during(2, scenario.KillNode), during(3, scenario.CrashWorker)},
+		want:   []string{"n2 is declared dead", `v2 in \S+@n1 starts`, "gets an error for v2: WORKER_CRASHED"},
+	}})
+}
+
+// A task on node 2 creates an actor with one restart on node 3. Both nodes are lost, and node 3 is declared dead first.
+func TestTheLossOfAHostAndItsOwnerUsesOneRestart(t *testing.T) {
+	t.Parallel()
+	cases := make(map[string]raceCase)
+	for name, detached := range map[string]bool{"detached": true, "held": false} {
+		actor := with(named(1, 3), func(o *op) { o.Detached, o.Retries = detached, 1 })
+		cases[name] = raceCase{
+			jobs: []scenario.Job{{Node: 1, Script: ops{
+				{ID: 2, Kind: scenario.Task, On: 2, Body: ops{actor}, Returns: vars{1}}, get(3, 2), pause(4, 20*time.Second), call(5, 1, 0), get(6, 5),
+			}}},
+			faults: []scenario.Fault{fault(scenario.PowerOff, 4, 3*time.Second, 2, 1), fault(scenario.KillNode, 4, 3100*time.Millisecond, 3, 1)},
+			want:   []string{"n3 is declared dead", "n2 is declared dead", `v5 in \S+ returns`},
+		}
+	}
+	runRaces(t, cases)
+}
+
+func TestADurableActorRestartsInAGroupThatIsNotDetached(t *testing.T) {
+	t.Parallel()
+	actor := with(named(1, 0), func(o *op) { durable(o); o.Group = packed.ID })
+	runRaces(t, map[string]raceCase{"its only node is lost": {
+		jobs: []scenario.Job{
+			{Node: 2, Script: ops{packed, actor, call(3, 1, 0), get(4, 3)}},
+			{Node: 1, Script: ops{pause(5, 20*time.Second), lookUp(6), call(7, 6, 0), get(8, 7)}},
+		},
+		faults: []scenario.Fault{fault(scenario.KillNode, 5, 3*time.Second, 2, 1)},
+		want:   []string{`v1 in \S+@n2 starts`, "n2 is declared dead", `v7 in \S+ returns`},
+	}})
+}
