@@ -262,14 +262,14 @@ func afterDeath(a *mobulav1.ActorRecord, cause *mobulav1.Cause, now int64, revis
 	return next
 }
 
-// holder returns the live actor that has a name.
+// holder returns the actor that has a name. That is a live actor, or a waiting actor that some node may still restart.
 func (s *State) holder(namespace, name string) (*mobulav1.ActorRecord, bool) {
 	record, exists := s.names.get(pair(namespace, name))
 	if !exists {
 		return nil, false
 	}
 	actor, exists := s.actors.get(string(record.GetActorId()))
-	return actor, exists && actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD
+	return actor, exists && (actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD || actor.GetOfferedTo() != nil && knowsUnclaimed(s))
 }
 
 // releaseName deletes an actor's name if the name still refers to the actor.

@@ -9,9 +9,12 @@ import (
 // knowsClaims reports whether the rules of the entry know ClaimActor.
 func (s *State) knowsClaims() bool { return s.version == 0 || s.version >= 4 }
 
-// awaitClaim notes in a new version of a record that the incarnation has no host yet. Before version 6, records do not say that.
+// knowsUnclaimed reports whether the rules of the entry protect an actor that no node has begun to start.
+func knowsUnclaimed(s *State) bool { return s.version == 0 || s.version >= 6 }
+
+// awaitClaim notes in a new version of a record that the incarnation has no host yet.
 func awaitClaim(s *State, a *mobulav1.ActorRecord) {
-	a.Unclaimed = a.GetMaxRestarts() != 0 && (s.version == 0 || s.version >= 6)
+	a.Unclaimed = a.GetMaxRestarts() != 0 && knowsUnclaimed(s)
 }
 
 // claimActor changes the node or the owner of an actor.

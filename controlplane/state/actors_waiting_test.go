@@ -120,6 +120,10 @@ func TestAWaitingActorKeepsItsJobOpen(t *testing.T) {
 			if r = r.restore(); !r.job(10).GetOpen() || r.name("child") == nil || !r.actor(claimed).GetWaiting() {
 				t.Fatalf("the job is %v, and the actor is %v", r.job(10), r.actor(claimed))
 			}
+			for node := 1; node <= 3; node++ {
+				r.want(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, create(createActor(23, 11, 1, 1, "durable")))
+				r.ok(decline(node))
+			}
 			r.ok(proto.CloneOf(end))
 			if r.job(10).GetOpen() || r.name("child") != nil || r.actor(claimed).GetWaiting() || r.s.keys.len() > 0 {
 				t.Errorf("the job is %v, and the actor is %v", r.job(10), r.actor(claimed))

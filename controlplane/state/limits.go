@@ -59,6 +59,7 @@ const (
 //   - Version 5 lets a lost durable actor wait in its job, offers it to the nodes, and deletes the spec of any other dead actor.
 //     It adds LineageRecord.owner, and evicts the lineage of dead nodes from a full table.
 //   - Version 6 adds ActorRecord.unclaimed, so the loss of an owner that was still looking for a host uses no restart.
+//     A waiting actor keeps its name while it is offered to a node.
 const EntryVersion = 6
 
 // idSize is the length of node, job, actor, task, worker and client ids.
