@@ -81,6 +81,14 @@ func (sb *spillback) forwardExcess(c *scheduler.Class) {
 	if t == nil || sb.cfg.Network == nil || t.routing.undecided {
 		return
 	}
+	if e := t.routing.noNode; e != nil { // These are the restarts and retries of work that ran on that node.
+		for _, w := range t.queuedTasks() {
+			if !w.Done() {
+				sb.tasks.fail(w, e)
+			}
+		}
+		return
+	}
 	left, idle := sb.sched.Backlog(c, sb.loop.now()), 0
 	var links []*link
 	var rooms []scheduler.Room

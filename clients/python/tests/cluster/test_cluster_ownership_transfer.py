@@ -212,3 +212,12 @@ def test_a_large_exception_arrives_from_another_node_and_is_freed(lose):
         assert len(raised.value.args[0]) == 10 * LARGE
     del raised
     eventually(lambda: gc.collect() is None or all(o.object_size < LARGE for o in state.list_objects()))
+
+
+def test_an_actor_that_may_restart_only_on_a_dead_node_fails(lose):
+    node = get(far.remote(lambda: mobula.get_runtime_context().get_node_id()))
+    keeper = Keeper.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node, soft=False), **RESTARTABLE).remote(1)
+    assert get(keeper.times.remote(2)) == 2
+    lose()
+    with pytest.raises(exceptions.ActorUnschedulableError, match=f"there is no node {node}"):
+        get(keeper.times.remote(2))
