@@ -202,7 +202,8 @@ func (t *template) row(name string) *mobulav1.TaskInfo {
 // resources returns the resources that a task or an actor of the template takes. An actor call takes none, and neither does an actor that
 // requests none.
 func (t *template) resources() map[string]int64 {
-	if t.assigned == nil && t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION {
+	actorWithCPU := t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && t.options.GetNumCpus() == unit
+	if t.assigned == nil && (actorWithCPU || t.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION) {
 		return map[string]int64{"CPU": unit}
 	}
 	return t.assigned
