@@ -94,7 +94,7 @@ SUITES = {
     "simulation": Suite([Step("Mobula", "all cases", [str(BUILT / "simulation")])], build=[go_build("simulation")]),
     "latency": Suite([script("Mobula", "latency/measure.py measure", PYTHONPATH=f"{BENCH}:{ROOT / 'clients/python/tests'}")]),
     "handles": Suite([drop_in("handles/measure.py measure"), script("Ray", "handles/measure.py measure", RAY_worker_niceness="0")], ["ray"]),
-    "spot": Suite([drop_in("spot/measure.py measure"), script("Ray", "spot/measure.py measure", RAY_worker_niceness="0")], ["ray", "numpy"]),
+    "spot": Suite([drop_in("spot/measure.py measure"), script("Ray", "spot/measure.py measure")], ["ray", "numpy"]),
     "transfers": Suite(compared("transfers/measure.py", "shuffle", "broadcast"), ["ray"]),
     "sharing": Suite(compared("sharing/measure.py", "measure"), ["ray"]),
     "remote": Suite([script(system, f"remote/measure.py measure_{system.lower()}") for system in ("Mobula", "Ray", "TCP")], ["ray"]),

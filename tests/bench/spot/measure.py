@@ -125,9 +125,21 @@ def measure() -> None:
     def add_node(*, wait: bool) -> None:
         nodes.append(cluster.add_node(wait=wait, num_cpus=NODE_CPUS, object_store_memory=STORE_BYTES))
 
-    def replace_node() -> None:
-        cluster.remove_node(nodes.popleft(), allow_graceful=False)
-        add_node(wait=False)  # Ray would wait until the old node is declared dead.
+    def replace_nodes() -> tuple[int, int]:
+        """Returns how many nodes were killed, and how many have failed to start. A slow start delays the next kill."""
+        began, killed, failed = time.monotonic(), 0, 0
+        while time.monotonic() < began + REPLACEMENTS * PERIOD_SECONDS:
+            if len(nodes) == SPOT_NODES:
+                cluster.remove_node(nodes.popleft(), allow_graceful=False)
+                killed += 1
+            try:
+                add_node(wait=False)  # Ray would wait until the old node is declared dead.
+                time.sleep(max(0, began + killed * PERIOD_SECONDS - time.monotonic()))
+            except Exception as error:  # Ray raises this class if a node has not started within 30 seconds.
+                print("a node has not started:", error, file=sys.stderr)
+                failed += 1
+                time.sleep(1)
+        return killed, failed
 
     try:
         for _ in range(SPOT_NODES):
@@ -139,10 +151,9 @@ def measure() -> None:
             training.run(LAST_STEP_SECONDS, Progress(), submit=False)
         training.run(PERIOD_SECONDS, stable)
         with ThreadPoolExecutor(1) as trainer:  # Only the main thread can start a node of Ray.
-            for _ in range(REPLACEMENTS):
-                period = trainer.submit(training.run, PERIOD_SECONDS, unstable)
-                replace_node()
-                period.result()
+            periods = trainer.submit(training.run, REPLACEMENTS * PERIOD_SECONDS, unstable)
+            killed, failed = replace_nodes()
+            periods.result()
         in_time = len(unstable.seconds)
         training.run(LAST_STEP_SECONDS, unstable, submit=False)
         training.check()
@@ -153,6 +164,8 @@ def measure() -> None:
     record("work", "Steps on stable nodes", "/s", len(stable.seconds) / PERIOD_SECONDS)
     record("work", "Steps while nodes are replaced", "/s", in_time / (REPLACEMENTS * PERIOD_SECONDS))
     record("work", "The longest step while nodes are replaced", "s", max(unstable.seconds))
+    record("errors", "Nodes that were killed", "", killed)
+    record("errors", "New nodes that have failed to start", "", failed)
     record("errors", "Steps that have finished", "", len(stable.seconds) + len(unstable.seconds))
     record("errors", "Steps that have failed", "", (stable.errors + unstable.errors).total())
     record("errors", "Steps that have not ended two minutes after the run", "", len(training.running))
