@@ -222,6 +222,7 @@ func (oc *objectClaimer) chooseJob(x *ownerSearch) {
 	byJob := x.byRecordedJob()
 	present := slices.DeleteFunc(sortedIDs(byJob), func(jid id.Job) bool { return !oc.jobs.get(jid).runsHere() })
 	if len(present) == 0 {
+		x.job = oc.jobForValues(x)
 		return
 	}
 	x.job = oc.jobs.get(present[0])
@@ -233,6 +234,25 @@ func (oc *objectClaimer) chooseJob(x *ownerSearch) {
 		oc.begin(&ownerSearch{job: oc.jobs.get(jid), lost: x.lost, cause: x.cause, objects: byJob[jid], holder: x.holder})
 	}
 	x.keepOnly(func(o *ownership.Object) bool { return !moved[o] })
+}
+
+// jobForValues returns the job to which restored values and claims are charged. The job that has brought the refs may have ended on this node.
+// It then prefers a job that holds one of them.
+func (oc *objectClaimer) jobForValues(x *ownerSearch) *job {
+	if !x.job.Ended() && !x.job.isNodeJob() {
+		return x.job
+	}
+	for _, o := range x.objects {
+		if j := oc.ownerTransfers.otherJobOf(o, x.job); j != nil {
+			return j
+		}
+	}
+	for _, j := range oc.jobs.all() {
+		if !j.Ended() {
+			return j
+		}
+	}
+	return x.job
 }
 
 // mayReplay reports whether an object has a record that this node can replay. A task or an actor needs its job and its program.

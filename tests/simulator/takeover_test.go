@@ -83,3 +83,17 @@ func TestADurableActorRestartsInAGroupThatIsNotDetached(t *testing.T) {
 		want:   []string{`v1 in \S+@n2 starts`, "n2 is declared dead", `v7 in \S+ returns`},
 	}})
 }
+
+// A task of the second job puts a value on node 3, and gives its ref to the first job's actor on node 4. The second job has only that call on
+// node 4, so it ends there with its link.
+func TestASmallValueThatCameWithACallOutlivesItsOwner(t *testing.T) {
+	t.Parallel()
+	task := op{ID: 6, Kind: scenario.Task, On: 3, Body: ops{lookUp(7), {ID: 20, Kind: scenario.Put}, give(8, 7, 20), get(9, 8)}}
+	runRaces(t, map[string]raceCase{"its job has ended on the holder's node": {
+		jobs: []scenario.Job{
+			{Node: 4, Script: ops{named(1, 4), pause(2, 20*time.Second), call(3, 1, 0, get(11, 20)), get(4, 3)}},
+			{Node: 2, Script: ops{pause(5, time.Second), task, settle(10)}},
+		},
+		faults: []scenario.Fault{fault(scenario.KillNode, 2, 5*time.Second, 3, 1)}, want: []string{"n3 is declared dead", "gets v20"},
+	}})
+}
