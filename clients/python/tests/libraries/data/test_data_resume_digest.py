@@ -1,6 +1,9 @@
 """The fingerprint of a write is the same in another directory and with another hash seed, and differs after any change of the program."""
 
+import abc
+import argparse
 import collections
+import dataclasses
 import functools
 import http
 import json
@@ -180,14 +183,43 @@ def test_a_model_has_one_digest_in_every_process_until_it_changes(kinds):
 
 
 def test_state_that_only_resembles_that_of_a_process_is_compared():
+    from sklearn.base import BaseEstimator
+
+    class Remover(BaseEstimator):
+        def __init__(self, stop_words):
+            self.stop_words = stop_words
+
     words = [f"w{n}" for n in range(100)]
     pairs = [
         ({"a": 0, "b": 1}, {"b": 1, "a": 0}),
         ({word: at for at, word in enumerate(words)}, {word: at for at, word in enumerate(reversed(words))}),
+        ({n: n for n in range(100)}, {n: n for n in reversed(range(100))}),
+        *((kind(age=1, height=2), kind(height=2, age=1)) for kind in (types.SimpleNamespace, argparse.Namespace)),
+        (Remover(["new york", "new"]), Remover(["new", "new york"])),
+        ("<fault at 0x10000000>", "<fault at 0x20000000>"),
+        ("<fault at 0xffffffff81000001>", "<fault at 0xffffffff81000002>"),
         ("starts at 0x10000000", "starts at 0x20000000"),
         *((types.SimpleNamespace(**{name: 2**47}), types.SimpleNamespace(**{name: 2**47 + 16})) for name in ("pid", "_stop_words_id", "address")),
     ]
     assert [one for one, other in pairs if Hasher([]).digest(one) == Hasher([]).digest(other)] == []
+
+
+def test_generated_classes_and_modules_are_compared():
+    def definitions(number):
+        settings = types.ModuleType("loaded_by_path")
+        exec(f"FACTOR = {number}\nclass Model:\n    def predict(self): return {number}", vars(settings))
+        return {
+            "module": lambda: settings.FACTOR,
+            "its class": settings.Model(),
+            "dataclass": dataclasses.make_dataclass("Settings", [("factor", int, number)]),
+            "abstract": type("Model", (abc.ABC,), {"factor": number}),
+            "prompt": type("Question", (), {"__doc__": f"Answer in {number} words."}),
+            "table": type("Row", (), {"__tablename__": f"sales_{number}"}),
+            "set": type("Words", (set,), {"factor": number})(),
+        }
+
+    first, same, other = ({name: Hasher([]).digest(value) for name, value in definitions(number).items()} for number in (1, 1, 2))
+    assert [name for name in first if not first[name] == same[name] != other[name]] == []
 
 
 def test_the_first_rules_still_give_the_digests_of_format_1():

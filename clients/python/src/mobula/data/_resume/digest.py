@@ -31,7 +31,11 @@ from mobula.data._resume import volatile
 from mobula.data.expressions import Expr
 
 RULES = 2
-"""The version of the rules for digests. Version 1 lacks those of the module `volatile`. Stored digests need the rules that made them."""
+"""The version of the rules for digests. Stored digests need the rules that made them.
+
+Version 1 lacks those of the module `volatile`. It also misses generated classes and modules, the texts in a class's special attributes, and
+the methods of a subclass of set.
+"""
 
 _SCALARS = frozenset({type(None), bool, int, float, complex, str})
 _PACKAGES_OF_VALUES = (
@@ -65,6 +69,22 @@ def _is_importable(value: Any) -> bool:
     return value.__module__ != "__main__" and (found is value or getattr(found, "__func__", None) is value)
 
 
+def _is_generated(cls: type) -> bool:
+    """Reports whether a class comes from a factory such as ``make_dataclass``, or from a file that was loaded by its path."""
+    module = vars(cls).get("__module__")
+    return isinstance(module, str) and (module in ("abc", "types") or _is_outside_packages(module)) and not _is_importable(cls)
+
+
+def _is_outside_packages(module: str) -> bool:
+    return module.partition(".")[0] not in sys.modules
+
+
+def _special_texts(cls: type) -> dict[str, object]:
+    """Returns attributes such as ``__tablename__`` and the docstring, which may be a prompt. A generated docstring may contain a set."""
+    texts = {name: value for name, value in sorted(vars(cls).items()) if name.startswith("__") and type(value) is str}
+    return {name: text for name, text in texts.items() if name != "__module__" and not text.startswith(f"{cls.__name__}(")}
+
+
 def _codes(code: types.CodeType) -> Iterator[types.CodeType]:
     yield code
     for constant in code.co_consts:
@@ -92,7 +112,7 @@ class Hasher:
     """
 
     def __init__(self, directories: Sequence[str], rules: int = RULES) -> None:
-        self._drops_volatile = rules >= 2
+        self._drops_volatile = self._reads_definitions = rules >= 2
         self.details: dict[str, str] = {}
         self.imported: dict[str, object] = {}
         alternatives = "|".join(map(re.escape, sorted(directories, key=len, reverse=True))) or "(?!)"
@@ -135,7 +155,8 @@ class Hasher:
             return [value]
         if isinstance(value, set | frozenset):
             members = volatile.in_fixed_order(value) if self._drops_volatile and not _SCALARS.issuperset(map(type, value)) else value
-            return [*sorted(map(self._of, members)), self._of(getattr(value, "__dict__", None))]
+            subclass = [self._of(type(value))] if self._reads_definitions and type(value) not in (set, frozenset) else []
+            return [*sorted(map(self._of, members)), self._of(getattr(value, "__dict__", None)), *subclass]
         if type(value) in (np.ndarray, np.memmap) and not value.dtype.hasobject and not value.dtype.names:
             return [self._of((value.dtype.str, *value.shape)), np.ascontiguousarray(value).reshape(-1).view(np.uint8)]
         if isinstance(value, pa.Array | pa.ChunkedArray | pa.Table):
@@ -160,6 +181,8 @@ class Hasher:
         if isinstance(value, types.CodeType):
             arguments = value.co_argcount, value.co_kwonlyargcount, value.co_flags, value.co_varnames
             return value.co_code, value.co_consts, value.co_names, value.co_exceptiontable, arguments
+        if self._reads_definitions and type(value) is types.ModuleType and _is_outside_packages(value.__name__):  # A task gets its variables.
+            return [{name: each for name, each in vars(value).items() if not name.startswith("__")}]
         if isinstance(value, types.ModuleType | TypeVar):
             return [value.__name__]
         if isinstance(value, Function):
@@ -197,9 +220,9 @@ class Hasher:
         return code, variables, defaults, vars(function)
 
     def _class(self, cls: type) -> Iterable[object]:
-        if not _is_own_module(cls.__module__):
+        if not _is_own_module(cls.__module__) and not (self._reads_definitions and _is_generated(cls)):
             return cls.__module__, cls.__qualname__, getattr(cls, "_fields", None)
-        members = {}
+        members = _special_texts(cls) if self._reads_definitions else {}
         for name, value in sorted(vars(cls).items()):
             # Python and packages keep caches, addresses and line numbers in special attributes.
             if not name.startswith(("__", "_abc_")) or ((callable(value) or isinstance(value, classmethod)) and not name.startswith("__annotate")):

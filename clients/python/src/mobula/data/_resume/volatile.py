@@ -5,12 +5,15 @@ Each rule is narrow, because a change that goes unnoticed mixes the results of t
 
 from __future__ import annotations
 
+import argparse
 import os
 import re
+import types
 from collections.abc import Iterable
 from typing import Any
 
-_ADDRESS_IN_REPR = re.compile(r"(?<= at )0x[0-9a-f]{8,16}(?=>)")
+_ADDRESS_IN_REPR = re.compile(r"(?<= at )0x[0-9a-f]{9,12}(?=>)")
+"""Python allocates objects between 2**32 and 2**48."""
 _VOCABULARY_MIN = 64
 """A smaller dict of numbered names may be a setting whose order matters."""
 
@@ -23,7 +26,8 @@ def without_addresses(text: str) -> str:
 def keys_and_values(mapping: dict[Any, Any]) -> tuple[list[object], list[object]]:
     """Returns the entries of a dict in their order. A vocabulary, which tokenizers return in a random order, is sorted by its numbers."""
     values = list(mapping.values())
-    if len(values) >= _VOCABULARY_MIN and set(map(type, values)) == {int} and (numbers := sorted(values)) == list(range(len(values))):
+    has_tokens = len(values) >= _VOCABULARY_MIN and set(map(type, mapping)) <= {str, bytes}
+    if has_tokens and set(map(type, values)) == {int} and (numbers := sorted(values)) == list(range(len(values))):
         return sorted(mapping, key=mapping.__getitem__), numbers
     return ["\0address" if type(key) is int and key == id(value) else key for key, value in mapping.items()], values
 
@@ -45,12 +49,16 @@ def state_of(value: object, state: object) -> object:
         return tuple(state_of(value, part) for part in state)
     if type(state) is not dict or not all(type(name) is str for name in state):
         return state
-    names = sorted(state) if state.keys() <= getattr(value, "__dict__", {}).keys() else list(state)
+    is_ordered = isinstance(value, types.SimpleNamespace | argparse.Namespace)  # Programs iterate over these, as over a dict.
+    names = sorted(state) if not is_ordered and state.keys() <= getattr(value, "__dict__", {}).keys() else list(state)
     addresses = {id(state[name]): name for name in names} | {id(value): ""}
     kept = {name: _attribute(name, state[name], addresses) for name in names}
-    packages = {str(cls.__module__).partition(".")[0] for cls in type(value).__mro__}
+    modules = {str(cls.__module__) for cls in type(value).__mro__}
+    packages = {module.partition(".")[0] for module in modules}
     if "sklearn" in packages:
         _clean_estimator(kept)
+    if "sklearn.feature_extraction.text" in modules and isinstance(words := kept.get("stop_words"), list):
+        kept["stop_words"] = sorted(words, key=str)
     if "torch" in packages:
         _clean_hooks(kept)
     return kept
@@ -69,8 +77,6 @@ def _clean_estimator(state: dict[str, Any]) -> None:
         state.pop(name, None)
     if isinstance(results := state.get("cv_results_"), dict):
         state["cv_results_"] = {name: column for name, column in results.items() if not name.endswith(("_fit_time", "_score_time"))}
-    if isinstance(words := state.get("stop_words"), list):
-        state["stop_words"] = sorted(words, key=str)
 
 
 def _clean_hooks(state: dict[str, Any]) -> None:
