@@ -90,6 +90,12 @@ def test_the_share_counts_the_rows_within_running_tasks(plan, status, running, h
     assert {(each["rows"], each["share"], each["done"]) for each in status(ds)["operators"]} == {(100, 1, True)}
 
 
+def test_a_row_of_flat_map_is_not_done_while_its_generator_runs(status, running, hold):
+    ds = data.range(2, override_num_blocks=1).flat_map(lambda row: (hold({"id": n}) for n in range(1 + 99 * row["id"])))
+    with running(ds):
+        assert eventually(lambda: (stage := status(ds)["operators"][-1])["rows"] > 1 and stage)["share"] == 0.5
+
+
 def test_the_total_of_a_csv_file_is_an_estimate(status, running, hold, tmp_path):
     (tmp_path / "in.csv").write_text("id\n" + "".join(f"{n}\n" for n in range(100)))
     ds = data.read_csv(tmp_path / "in.csv", override_num_blocks=1).map(hold)

@@ -179,7 +179,8 @@ def map_rows(function: Function, flatten: bool, blocks: Iterable[Block], context
     tally = Intake.take_tally(blocks)
     for given in blocks:
         sources: list[int] = []
-        rows = _checked_rows(function.name, tally.each_row(function.results(formats.to_rows(given))), flatten, sources)
+        results = function.results(formats.to_rows(given))
+        rows = _checked_rows(function.name, tally.after_each_row(results) if flatten else tally.each_row(results), flatten, sources)
         while some := list(islice(rows, count)):
             block = roundtrip.from_rows(some, given, sources)
             sources.clear()

@@ -41,6 +41,12 @@ class Tally:
         """Counts a row for each result."""
         return compress(results, self._ticks)
 
+    def after_each_row(self, results: Iterable[T]) -> Iterator[T]:
+        """Counts a row when the next result is requested, because a generator works while it is read."""
+        for result in results:
+            yield result
+            self._finished += 1
+
 
 class Intake:
     """The input of a step. A block counts as finished when the step asks for the next, unless the step counts its rows itself."""
