@@ -122,7 +122,8 @@ def test_strategies_and_limits_set_the_number_of_workers(node):
     assert run.stats.budget_bytes == 1 << 22
     assert run.width(data.range(1).map_batches(same, num_gpus=0.25, concurrency=9)._plan.compute) == 1  # The node has no GPU.
     strategy = data.ActorPoolStrategy(min_size=1, max_size=2, initial_size=2, max_tasks_in_flight_per_actor=5)
-    pool = run.workers("", [], data.range(1).map_batches(Same, compute=strategy)._plan.compute)
+    compute = data.range(1).map_batches(Same, compute=strategy)._plan.compute
+    pool = run.workers("", [], compute, run.cpu_policy(compute))
     assert (len(pool._members), pool.width) == (2, 10)
     pool.close(at_once=True)
 

@@ -125,6 +125,13 @@ class Compute:
         asked = {"CPU": get("num_cpus"), "GPU": get("num_gpus"), "memory": get("memory"), **get("resources", {})}
         return {name: amount for name, amount in asked.items() if amount}
 
+    def selector(self) -> dict[str, str]:
+        """Returns the labels that a node must have."""
+        selector = dict(self.options.get("label_selector") or {})
+        if kind := self.options.get("accelerator_type"):
+            selector["ray.io/accelerator-type"] = kind
+        return selector
+
 
 DEFAULT = Compute()
 

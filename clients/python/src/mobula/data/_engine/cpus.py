@@ -2,21 +2,24 @@
 
 A task that waits for a CPU respects the priorities and shares of other jobs. But actors and placement groups keep their CPUs. If they have all of
 them, and some belong to this job, a pool or a trainer would wait for its input for ever. The tasks then reserve no CPU.
-Neither do those of a run that starts while the cluster has no CPUs.
+Neither do those of a run that starts while the cluster has no CPUs. If an operator can run only on some nodes, only their CPUs count.
 """
 
 from __future__ import annotations
 
 import contextlib
+import copy
 import time
 from collections.abc import Iterator
 
 import mobula
 from mobula._calls.options import UNITS
+from mobula._calls.strategies import NodeAffinitySchedulingStrategy
 from mobula._gen import state_pb2
 from mobula._program import cluster
-from mobula._program.capacity import QUERY_TIMEOUT_S
+from mobula._program.capacity import QUERY_TIMEOUT_S, Machine
 from mobula._program.state import LIMIT_MAX, SCAN_MAX, Listing, StateApiException
+from mobula.data._engine.compute import DEFAULT, Compute
 from mobula.exceptions import RayError
 
 CHECK_S = 1.0
@@ -29,6 +32,7 @@ class CpuPolicy:
 
     def __init__(self, pooled: float, *, has_cpus: bool) -> None:
         self.reserves = True
+        self._compute = DEFAULT
         self._may_reserve_again = has_cpus and not pooled
         self._pause_s, self._due = CHECK_S, time.monotonic() + CHECK_S
         free = mobula.available_resources().get("CPU", 0)
@@ -37,21 +41,44 @@ class CpuPolicy:
         elif free < 1:
             self.reserves = not _are_all_held(0)
 
+    def for_stage(self, compute: Compute) -> CpuPolicy:
+        """Returns this policy, or a separate one if the tasks of the stage may not fit on every node."""
+        if compute.pool or "num_cpus" in compute.options or not (compute.needs() or compute.selector() or _required_node(compute)):
+            return self
+        policy = copy.copy(self)
+        policy._compute = compute
+        return policy
+
     def update(self, *, is_stalled: bool) -> bool:
         """Decides again if it is time. Reports whether the tasks have just stopped reserving CPUs."""
         may_change = is_stalled if self.reserves else self._may_reserve_again
         if not may_change or time.monotonic() < self._due:
             return False
-        reserved, self.reserves = self.reserves, not _are_all_held(0)
+        reserved, self.reserves = self.reserves, not _are_all_held(0, self._compute)
         self._pause_s = min(2 * self._pause_s, _CHECK_MAX_S)
         self._due = time.monotonic() + self._pause_s
         return reserved and not self.reserves
 
 
-def _are_all_held(planned: float) -> bool:
+def _required_node(compute: Compute) -> str | None:
+    strategy = compute.options.get("scheduling_strategy")
+    return strategy.node_id if isinstance(strategy, NodeAffinitySchedulingStrategy) and not strategy.soft else None
+
+
+def _eligible_cpus(compute: Compute) -> dict[str, float]:
+    """Returns the CPUs of each node on which the tasks can run."""
+    required, selector = _required_node(compute), {} if compute.options.get("fallback_strategy") else compute.selector()
+    return {
+        node["NodeID"]: node["Resources"].get("CPU", 0)
+        for node in cluster.nodes()
+        if node["Alive"] and required in (None, node["NodeID"]) and Machine(node["Resources"], node["Labels"]).room(compute.needs(), selector)
+    }
+
+
+def _are_all_held(planned: float, compute: Compute = DEFAULT) -> bool:
     """Reports whether no task can expect a CPU while this job keeps those that it holds or has ``planned`` to hold."""
     with contextlib.suppress(RayError, StateApiException, TimeoutError):  # A later check repeats the queries.
-        left = {node: resources.get("CPU", 0) for node, resources in cluster.total_resources_per_node().items()}
+        left = _eligible_cpus(compute)
         holds_some, own = planned > 0 or max(left.values(), default=0) < 1, mobula.get_runtime_context().get_job_id()
         unclear: dict[str, list[str]] = {}  # the jobs of the actors that hold one CPU or none, by node
         for job, node, units in _holders():

@@ -22,15 +22,8 @@ _BLOCKED_SHARE = 0.25
 """A stage asks for more workers if its input has waited for one during this part of the time."""
 
 
-def _selector(compute: Compute) -> dict[str, str]:
-    selector = dict(compute.options.get("label_selector") or {})
-    if kind := compute.options.get("accelerator_type"):
-        selector["ray.io/accelerator-type"] = kind
-    return selector
-
-
 def _need(compute: Compute, count: int) -> Need:
-    return Need([compute.needs() or {"CPU": 1}], count, [_selector(compute)])
+    return Need([compute.needs() or {"CPU": 1}], count, [compute.selector()])
 
 
 class Growth:
@@ -62,7 +55,7 @@ class Growth:
         if obstacle := self.possible.obstacle():
             raise ValueError(obstacle + capacity.at_most)
         for name, compute in self._operators:
-            selector = _selector(compute) if capacity.groups and not compute.options.get("fallback_strategy") else {}
+            selector = compute.selector() if capacity.groups and not compute.options.get("fallback_strategy") else {}
             if selector and not any(node.room(compute.needs(), selector) for node in capacity.possible):
                 raise ValueError(f"{name} asks for a node with the labels {selector}, which the cluster does not have{capacity.at_most}")
         return bool(self.present.obstacle())

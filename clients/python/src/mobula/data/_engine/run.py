@@ -78,7 +78,7 @@ class Run:
         """Returns the most tasks or actors that a stage is expected to have at a time."""
         return max(self._growth.present.width(compute), min(self._growth.possible.width(compute), _PLANNED_WIDTH_MAX))
 
-    def workers(self, name: str, steps: Sequence[Step], compute: Compute) -> Workers:
+    def workers(self, name: str, steps: Sequence[Step], compute: Compute, cpus: CpuPolicy) -> Workers:
         """Returns the workers of a stage."""
         width, most = self._growth.present.width(compute), self._growth.possible.width(compute)
         steps = steps if self.allows_pickles else list(map(refusing_pickles, steps))
@@ -86,12 +86,11 @@ class Run:
             if most < compute.pool.min_size:
                 self._warn("%s runs in %d actors, not %d: there is no room for more with %s", name, most, compute.pool.min_size, compute.needs())
             return Pool(name, steps, compute.options, compute.pool, width)
-        return Tasks(name, steps, compute.options, width, self._cpu_policy)
+        return Tasks(name, steps, compute.options, width, cpus)
 
-    @property
-    def reserves_cpus(self) -> bool:
-        """Whether a new task without ``num_cpus`` reserves a CPU."""
-        return self._cpu_policy.reserves
+    def cpu_policy(self, compute: Compute) -> CpuPolicy:
+        """Returns what decides whether the tasks of a new stage reserve a CPU."""
+        return self._cpu_policy.for_stage(compute)
 
     def share_bytes(self) -> int:
         """Returns how much each stage may hold."""
@@ -119,9 +118,11 @@ class Run:
             ready = mobula.wait(awaited, timeout=interval_s)[0]
             if blocked is not None:
                 blocked.blocked_s += time.monotonic() - began
-            if self._cpu_policy.update(is_stalled=not ready):
+            policies = {self._cpu_policy, *(stage.cpu_policy for stage in self.stages)}
+            if changed := [policy for policy in policies if policy.update(is_stalled=not ready)]:
                 for stage in self.stages:
-                    stage.restart_queued()
+                    if stage.cpu_policy in changed:
+                        stage.restart_queued()
                 return True
             if self._growth.update(self.stages, tasks_hold_cpus=self._cpu_policy.reserves):
                 self.stats.budget_bytes = self._budget_bytes()

@@ -76,7 +76,8 @@ class Stage:
         self._choices: dict[str, str] = {}
         # A task that pauses releases its CPU but keeps a GPU, say, for which a task of the next stage may wait.
         self._may_pause = bool(compute.pool) or self.needs.keys() <= {"CPU"}
-        self.workers = run.workers(name, steps, compute)
+        self.cpu_policy = run.cpu_policy(compute)
+        self.workers = run.workers(name, steps, compute, self.cpu_policy)
         self.progress = run.progress.track(self.stats, steps, forecast)
         run.stages.append(self)
 
@@ -108,7 +109,7 @@ class Stage:
         return following
 
     def _submit(self, task: _Task, position: Position) -> None:
-        task.may_await_cpu = self._run.reserves_cpus
+        task.may_await_cpu = self.cpu_policy.reserves
         self._running[self.workers.start(task.work, task.context, position, Channel.of(task.key, self.workers.size_max))] = task
 
     def _start(self, work: Sequence[Work], index: int) -> _Task:
