@@ -32,5 +32,7 @@ with tempfile.TemporaryDirectory() as folder:
                 assert "greeter" in mobula(*command, "status", "--address", node)
                 mobula(*command, "shutdown", "-y", "--address", node)
                 wait_for_condition(lambda: not ray.util.list_named_actors(all_namespaces=True), timeout=120)
+            jobs = mobula("list", "jobs", "--address", node)
+            assert "serve" not in jobs.split() and "_serve_routes" not in jobs, jobs
     finally:
         mobula("down", "--address", node)

@@ -15,20 +15,21 @@ from mobula.exceptions import RayError
 Answer = dict[str, Any]
 
 _NAMESPACE = "serve"
+_OWN_JOBS = "mobula.dev/serve"  # Lists of jobs hide this namespace, which is for the commands that run no code of the user.
 _CONTROLLER = "SERVE_CONTROLLER_ACTOR"
 # The keys of a file that are also parameters of serve.start. Older releases lack the last two.
 _START_OPTIONS = ("proxy_location", "logging_config", "tracing_config", "controller_options")
 
 
-def _connect(address: str) -> None:
-    mobula.init(address, namespace=_NAMESPACE, log_to_driver=False, reconnect=False)
+def _connect(address: str, namespace: str = _OWN_JOBS) -> None:
+    mobula.init(address, namespace=namespace, log_to_driver=False, reconnect=False)
 
 
 def _deploy(address: str) -> Iterator[Answer]:
     config = import_module("ray.serve.schema").ServeDeploySchema(**json.loads(sys.stdin.readline()))
     yield {}
     if sys.stdin.readline():
-        _connect(address)
+        _connect(address, _NAMESPACE)
         options = {name: value for name in _START_OPTIONS if (value := getattr(config, name, None)) is not None}
         import_module("ray.serve").start(http_options=dict(config.http_options), grpc_options=dict(config.grpc_options), **options)
         client = import_module("ray.serve.context")._get_global_client()
@@ -42,7 +43,7 @@ def _details(address: str) -> Iterator[Answer]:
     _connect(address)
     while sys.stdin.readline():
         try:
-            controller: Any = mobula.get_actor(_CONTROLLER)
+            controller: Any = mobula.get_actor(_CONTROLLER, _NAMESPACE)
         except ValueError:
             yield {"details": None}
         else:
