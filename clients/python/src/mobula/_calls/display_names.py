@@ -7,7 +7,7 @@ from typing import Any
 
 from mobula._calls.actor import ActorClass
 from mobula._calls.describe import Class, Method, describe
-from mobula._calls.handle import ActorHandle
+from mobula._calls.handle import ActorHandle, ActorMethod
 from mobula._session.process import process
 
 _BYTES_MAX = 200
@@ -42,6 +42,17 @@ def name_calls(handle: ActorHandle[Any], name: str) -> None:
     cls = handle._mobula_class
     methods = {key: Method(key, m.signature, m.is_generator, {**m.options, "name": label(name)}, m.decorator) for key, m in cls.methods.items()}
     handle._mobula_class = Class(cls.name, methods, cls.is_async)
+
+
+def named_method(handle: ActorHandle[Any], method: str, name: str) -> ActorMethod:
+    """Returns a method whose calls have the option ``name``, as "Class.name". Unlike ``options``, it builds no template for each call."""
+    return ActorMethod(handle, _describe_named(handle._mobula_class, method, name))
+
+
+@functools.lru_cache(maxsize=1024)
+def _describe_named(cls: Class, method: str, name: str) -> Method:
+    m = cls.methods[method]
+    return Method(method, m.signature, m.is_generator, {**m.options, "name": f"{cls.name}.{label(name)}"}, m.decorator)
 
 
 def name_output(name: str) -> None:

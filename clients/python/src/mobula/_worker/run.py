@@ -437,6 +437,8 @@ def pack_error(e: BaseException, entry: Entry, execute: session_pb2.Execute, tas
     if execute.actor_id:
         owner = split_name(split_name(name)[0])[1] if entry.kind == METHOD else ""
         title = f"{owner}.{entry.short}" if owner and owner != "<locals>" and entry.function is None else f"{entry.short}.__init__"
+        if owner and task is not None and task.display_name.startswith(f"{owner}."):  # The call is named after the method that it forwards to.
+            title = task.display_name
     return errors.pack_exception(
         e,
         function=name,

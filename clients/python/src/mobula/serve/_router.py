@@ -19,6 +19,7 @@ from typing import Any
 
 import mobula
 from mobula import ActorHandle, ObjectRefGenerator
+from mobula._calls.display_names import named_method
 from mobula._calls.refs import _deliver
 from mobula._documents import traffic
 from mobula._session.process import process, session, successor
@@ -69,7 +70,7 @@ class Call:
         """Submits an attempt, and returns its ref or stream."""
         if self._wait is not None:
             self._wait.end()
-        method = replica.stream if self.stream else replica.call
+        method = named_method(replica, "stream" if self.stream else "call", self.method)
         sent = self.sent = self._context.run(method.remote, self.method, *self.request, *self.args, **self.kwargs)
         if self.cancelled:
             mobula.cancel(sent)
