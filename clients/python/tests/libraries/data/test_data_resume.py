@@ -313,9 +313,9 @@ def test_a_write_begins_while_another_deletes_its_checkpoint_in_the_same_path(jo
     (other / "manifest").touch()
 
     class Deleting(fs.LocalFileSystem):
-        def open_input_stream(self, path):
+        def open_input_stream(self, path, **options):
             shutil.rmtree(other, ignore_errors=True)
-            return super().open_input_stream(path)
+            return super().open_input_stream(path, **options)
 
     with pytest.raises(CheckpointCorruptError, match="truncated"):
         job.run()
