@@ -36,7 +36,8 @@ func taskColumns() []column[*mobulav1.TaskInfo] {
 	type row = *mobulav1.TaskInfo
 	return []column[row]{
 		{"TASK", "task_id", func(t row) any { return hex.EncodeToString(t.GetTaskId()) }},
-		{"FUNCTION", "function", func(t row) any { return t.GetFunction() }},
+		{"FUNCTION", "", func(t row) any { return taskTitle(t) }},
+		{"", "function", func(t row) any { return t.GetFunction() }},
 		{"", "kind", func(t row) any { return short(t.GetKind()) }},
 		{"STATE", "", func(t row) any { return taskState(t) }},
 		{"", "state", func(t row) any { return short(t.GetState()) }},
@@ -57,6 +58,14 @@ func taskColumns() []column[*mobulav1.TaskInfo] {
 		{"", "parent_task_id", func(t row) any { return hex.EncodeToString(t.GetParentTaskId()) }},
 		{"ERROR", "error", func(t row) any { return t.GetError() }},
 	}
+}
+
+// taskTitle returns a task's function. It adds the name that the program or a library has given the task, such as the name of a trial.
+func taskTitle(t *mobulav1.TaskInfo) string {
+	if t.GetName() == "" || t.GetName() == t.GetFunction() || t.GetKind() == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
+		return t.GetFunction()
+	}
+	return t.GetFunction() + " (" + t.GetName() + ")"
 }
 
 // waitTime returns how long a task has waited for the start of its last attempt, or 0 if that is not known.

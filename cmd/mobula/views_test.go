@@ -198,3 +198,12 @@ func TestAGoDriverThatPanicsIsListedAsFailed(t *testing.T) {
 		t.Errorf("the job is %+v", jobs[0])
 	}
 }
+
+func TestTheTableOfTasksShowsTheNameOfATask(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]string{"": "fit", "fit": "fit", "trial_7": "fit (trial_7)"} {
+		if got := taskColumns()[1].value(&mobulav1.TaskInfo{Function: "fit", Name: name}); got != want {
+			t.Errorf("the name %q gives %q, want %q", name, got, want)
+		}
+	}
+}
