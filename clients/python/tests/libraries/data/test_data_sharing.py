@@ -15,7 +15,7 @@ import mobula
 from mobula import data
 from mobula.exceptions import TimeLimitExceededError
 from mobula.util import placement_group, remove_placement_group
-from mobula.util.state import list_tasks
+from mobula.util.state import get_actor, list_tasks
 
 
 @pytest.fixture(scope="module")
@@ -150,3 +150,12 @@ def test_a_task_without_a_cpu_is_not_restarted_when_the_decision_changes(monkeyp
     data.from_items([0]).map_batches(work).count()
     release()
     assert (tmp_path / "calls").read_text() == "x"
+
+
+@pytest.mark.parametrize(("options", "listed"), [({}, 0), ({"num_cpus": 1}, 1)])
+def test_the_listing_of_an_actor_says_whether_it_keeps_one_cpu(options, listed):
+    actor = mobula.remote(type("Idle", (), {})).options(**options).remote()
+    mobula.get(actor.__ray_ready__.remote())
+    row = eventually(lambda: get_actor(actor._actor_id.hex()))
+    mobula.kill(actor)
+    assert (row.required_resources or {}).get("CPU", 0) == listed

@@ -15,7 +15,6 @@ from collections.abc import Iterator
 import mobula
 from mobula._calls.options import UNITS
 from mobula._calls.strategies import NodeAffinitySchedulingStrategy
-from mobula._gen import state_pb2
 from mobula._program import cluster
 from mobula._program.capacity import QUERY_TIMEOUT_S, Machine
 from mobula._program.state import LIMIT_MAX, SCAN_MAX, Listing, StateApiException
@@ -80,18 +79,10 @@ def _are_all_held(planned: float, compute: Compute = DEFAULT) -> bool:
     with contextlib.suppress(RayError, StateApiException, TimeoutError):  # A later check repeats the queries.
         left = _eligible_cpus(compute)
         holds_some, own = planned > 0 or max(left.values(), default=0) < 1, mobula.get_runtime_context().get_job_id()
-        unclear: dict[str, list[str]] = {}  # the jobs of the actors that hold one CPU or none, by node
         for job, node, units in _holders():
-            if node.hex() in left and units is None:
-                unclear.setdefault(node.hex(), []).append(job.hex())
-            elif node.hex() in left and units:
+            if node.hex() in left and units:
                 left[node.hex()] -= units / UNITS
                 holds_some |= job.hex() == own
-        circulating = _free_or_in_tasks() if unclear else {}
-        for node_id, jobs in unclear.items():
-            if (held := min(len(jobs), int(left[node_id] - circulating.get(node_id, 0) + 1e-9))) > 0:
-                left[node_id] -= held
-                holds_some |= own in jobs
         return holds_some and sum(int(cpus + 1e-9) for cpus in left.values()) - planned < 1
     return False
 
@@ -103,26 +94,13 @@ class _PartialListing(Listing):
         pass
 
 
-def _holders() -> Iterator[tuple[bytes, bytes, int | None]]:
-    """Yields the job, the node and the units of CPU of each bundle and of each actor outside a placement group.
-
-    A node lists no resources for an actor that needs just one CPU to start, whether or not the actor keeps that CPU. Its units are None.
-    """
+def _holders() -> Iterator[tuple[bytes, bytes, int]]:
+    """Yields the job, the node and the units of CPU of each bundle and of each actor outside a placement group."""
     listing = _PartialListing(None, None, LIMIT_MAX, QUERY_TIMEOUT_S)
     for actor in listing.ask("ListActors", "actors", most=SCAN_MAX):
         if actor.record.pid and not actor.record.ended_unix_ns and not actor.placement_group_id:
-            yield actor.record.job_id, actor.record.node.node_id, actor.resources.get("CPU")
+            yield actor.record.job_id, actor.record.node.node_id, actor.resources.get("CPU", 0)
     for group in listing.ask("ListPlacementGroups", "groups", most=SCAN_MAX):
         if group.info.state != group.info.STATE_REMOVED:
             for node, bundle in zip(group.info.bundle_nodes, group.info.bundles, strict=False):
                 yield group.job_id, node, bundle.resources.get("CPU", 0)
-
-
-def _free_or_in_tasks() -> dict[str, float]:
-    """Returns the CPUs of each node that are free, or that its running tasks will free."""
-    cpus = {node: resources.get("CPU", 0) for node, resources in cluster.available_resources_per_node().items()}
-    listing = _PartialListing(None, [("state", "=", "RUNNING")], LIMIT_MAX, QUERY_TIMEOUT_S)
-    for task in listing.ask("ListTasks", "tasks", states=("state", {state_pb2.TASK_STATE_RUNNING: "RUNNING"})):
-        if task.node_id.hex() in cpus and not task.actor_id and not task.placement_group_id:
-            cpus[task.node_id.hex()] += task.resources.get("CPU", 0) / UNITS
-    return cpus
