@@ -790,14 +790,8 @@ func (n *Node) wireUpward() {
 	n.sessions.sessionEnded = n.sessionEnded
 }
 
-// timeEvents makes every event report for how long it has held the lock. An event ends by applying its effects, and may do so before, too.
+// timeEvents makes every event report for how long it has held the lock.
 func timeEvents(loop *eventLoop, sessions *sessionServer, held func(time.Duration)) {
-	apply, reported := loop.applyEffects, int64(0)
-	timed := func() {
-		apply()
-		from := max(reported, loop.now())
-		reported = loop.clock()
-		held(time.Duration(reported - from))
-	}
+	timed := timedEffects(loop, loop.applyEffects, held)
 	loop.applyEffects, sessions.applyEffects = timed, timed
 }

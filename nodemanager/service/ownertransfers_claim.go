@@ -314,12 +314,13 @@ func (oc *objectClaimer) claimActor(x *ownerTransfer, record *mobulav1.ActorReco
 	claim := x.machine.Claim(id.Actor(record.GetActorId()))
 	c := &mobulav1.InheritActor{ActorId: record.GetActorId(), From: record.GetNode().GetNodeId(), Node: oc.nodeRef()}
 	oc.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_InheritActor{InheritActor: c}}, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
-		if r.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK {
+		switch {
+		case r.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK:
 			claim.Refuse()
 			oc.log.Info("cannot take over an actor of a lost node", "class", record.GetClass(), "actor", claim.Actor, "reason", r.GetMessage())
-		} else if claim.Grant(r.GetIncarnation()) == ownertransfer.RecordDeath {
+		case claim.Grant(r.GetIncarnation()) == ownertransfer.RecordDeath:
 			oc.ownerTransfers.recordDeath(x, claim)
-		} else {
+		default:
 			lineage.Submit = appendToSpec(lineage.GetSubmit(), &mobulav1.Submit{Spared: r.GetSpared()})
 		}
 	})

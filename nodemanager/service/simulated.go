@@ -40,3 +40,15 @@ func (n *Node) Freeze() (thaw func()) {
 	n.loop.lock()
 	return n.loop.unlock
 }
+
+// timedEffects returns a function that calls apply, and then reports the event's time so far. An event ends by applying its effects, and may do
+// so before, too.
+func timedEffects(loop *eventLoop, apply func(), held func(time.Duration)) func() {
+	reported := int64(0)
+	return func() {
+		apply()
+		from := max(reported, loop.now())
+		reported = loop.clock()
+		held(time.Duration(reported - from))
+	}
+}
