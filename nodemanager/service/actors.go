@@ -152,7 +152,7 @@ func (ab *actorTable) create(t *task) {
 	}
 	switch {
 	case t.from.link != nil: // The actor's owner has claimed its name.
-		ab.handover.claim(a)
+		ab.peering.claimActor(ab.handover, a)
 		ab.tasks.schedule(t)
 	case t.HasRun(): // Its previous owner has recorded it.
 		ab.tasks.schedule(t)

@@ -170,11 +170,16 @@ func (lr *lineageRecords) objectFreed(j *job, oid id.Object) { lr.release(j, oid
 
 // revoke removes the record of an object, even if other records depend on it.
 func (lr *lineageRecords) revoke(j *job, oid id.Object) {
-	if records := &j.lineage.records; records.Get(oid) != nil {
-		before := records.Bytes()
-		records.Revoke(recordStore{lr, j}, oid)
-		j.lineage.RefundRecord(before - records.Bytes())
+	if j.lineage.records.Get(oid) != nil {
+		lr.peering.revokeRecord(lr, j, oid)
 	}
+}
+
+func (lr *lineageRecords) revokeRecord(j *job, oid id.Object) {
+	records := &j.lineage.records
+	before := records.Bytes()
+	records.Revoke(recordStore{lr, j}, oid)
+	j.lineage.RefundRecord(before - records.Bytes())
 }
 
 // release drops the reference with which a record was created.

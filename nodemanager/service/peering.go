@@ -21,6 +21,9 @@ type peeringMethods struct {
 	cacheValue      func(*remoteObjects, *ownership.Object)
 	recordRetry     func(*lineageRecords, *task)
 	recordRepeat    func(*lineageRecords, *task)
+	revokeRecord    func(*lineageRecords, *job, id.Object)
+	connectAll      func(*spillback, context.Context, *job)
+	claimActor      func(actorClaimer, *actor)
 	replaceOrphan   func(*nameReclaimer, *job, id.Actor) bool
 	sendDeaths      func(*remoteActors)
 	prepareDrain    func(*durableActors, context.Context)
@@ -78,6 +81,9 @@ func allPeeringMethods() peeringMethods {
 		cacheValue:      (*remoteObjects).cacheValue,
 		recordRetry:     (*lineageRecords).onRetry,
 		recordRepeat:    (*lineageRecords).recordRepeat,
+		revokeRecord:    (*lineageRecords).revokeRecord,
+		connectAll:      (*spillback).connectAll,
+		claimActor:      actorClaimer.claim,
 		replaceOrphan:   (*nameReclaimer).replaceElsewhere,
 		sendDeaths:      (*remoteActors).sendQueuedNotices,
 		prepareDrain:    (*durableActors).prepareDrain,

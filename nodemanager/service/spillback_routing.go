@@ -82,7 +82,7 @@ func (sb *spillback) connectForSpread(j *job) {
 	started := sb.loop.goBackground(func() {
 		ctx, cancel := context.WithTimeout(sb.ctx, sb.limits.spread)
 		defer cancel()
-		sb.connectAll(ctx, j)
+		sb.peering.connectAll(sb, ctx, j)
 		sb.loop.locked(func() { sb.onSpreadConnected(j) })
 	})
 	if !started {
