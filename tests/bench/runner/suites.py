@@ -70,6 +70,10 @@ def scaling() -> list[Step]:
 SUITES = {
     "workloads": Suite(workloads(), ["ray", "distributed", "frisky"], [go_build("workloads"), "make portable-build"]),
     "ai": Suite(ai(), ["ray", "frisky", "torchmonarch", "torch"]),
+    "values": Suite(
+        [script(system, f"values/measure.py {call}", 3) for call in ("parameter_server", "shuffle", "frames") for system in ("Mobula", "Ray")],
+        ["ray", "numpy", "pandas", "pyarrow"],
+    ),
     "python": Suite(
         [script(system, f"python/measure.py {call}") for call in ("one_node", "four_nodes", "new_processes") for system in ("Mobula", "Ray")],
         ["ray", "numpy"],
