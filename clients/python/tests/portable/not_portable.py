@@ -12,6 +12,7 @@ NOT_PORTABLE = {
     ],
     "They create memfds, or use a fake node that asks for them. test_large_values.py and test_spilling.py use a real node.": [
         "objects/test_store.py", "drivers/test_first_program.py::test_shared_memory_is_created_without_the_function_of_the_c_library",
+        "objects/test_huge_pages.py",
     ],
     "They need the C extension or busy polling, which are only for Linux.": [
         "session/test_fast.py::test_the_loops_are_those_in_python_when_asked_for",

@@ -17,6 +17,9 @@ from mobula._session.shared_types import Buffer
 
 PAGE = 4096
 """The unit of allocation: every value starts on a page of its own."""
+HUGE_PAGE = 2 << 20
+"""The length of a transparent huge page on a machine with pages of 4 KiB."""
+HAS_HUGE_PAGES = LINUX and mmap.PAGESIZE == PAGE
 _SPLIT = 4 << 20
 """A copy of at least this many bytes is split between two threads."""
 _RELEASE_GIL = 256 << 10
@@ -25,7 +28,8 @@ _RELEASE_GIL = 256 << 10
 _DESCRIPTORS_MAX = 256
 """How many mappings keep their descriptor. They also take at most a sixteenth of the process's limit."""
 
-_MADV_HUGEPAGE, MADV_POPULATE_WRITE = 14, 23
+_MADV_HUGEPAGE, MADV_POPULATE_WRITE, MADV_COLLAPSE = 14, 23, 25
+_PROT_NONE = 0
 _MAP_FAILED = ctypes.c_void_p(-1).value
 _SYS_MEMFD_CREATE = {"x86_64": 319, "aarch64": 279}
 
@@ -53,9 +57,19 @@ def memfd_create(name: str, flags: int) -> int:
     return fd
 
 
+def _aligned_gap(length: int) -> int | None:
+    """Returns an unused address at which a mapping can have huge pages. If another thread takes it first, mmap chooses another address."""
+    address: int | None = libc.mmap(None, length + HUGE_PAGE, _PROT_NONE, mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS, -1, 0)
+    if address is None or address == _MAP_FAILED:
+        return None
+    libc.munmap(address, length + HUGE_PAGE)
+    return address + -address % HUGE_PAGE
+
+
 def _map(fd: int, length: int, protection: int, flags: int, offset: int) -> int:
     """Maps a file and returns the address. Raises OSError."""
-    address = libc.mmap(None, length, protection, flags, fd, offset)
+    hint = _aligned_gap(length) if HAS_HUGE_PAGES and flags == mmap.MAP_SHARED and length >= HUGE_PAGE else None
+    address = libc.mmap(hint, length, protection, flags, fd, offset)
     if address is None or address == _MAP_FAILED:
         error = ctypes.get_errno()
         raise OSError(error, f"map {length} bytes of shared memory: {os.strerror(error)}")

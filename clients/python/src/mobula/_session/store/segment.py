@@ -11,13 +11,15 @@ import sys
 import time
 from bisect import bisect_left
 
-from mobula._session.store.memory import MADV_POPULATE_WRITE, PAGE, Mapping, libc, memfd_create, split
+from mobula._session.store.memory import HAS_HUGE_PAGES, HUGE_PAGE, MADV_COLLAPSE, MADV_POPULATE_WRITE, PAGE, Mapping, libc, memfd_create, split
 from mobula._wire.frames import ProtocolError
 
 _SHARED_MAX = 64 << 20
 """The largest segment that several values share. A larger segment has only one value."""
 _STEP = 1 << 20
-"""The step by which the memory that backs a segment grows."""
+"""The first step by which the memory that backs a segment grows."""
+_STEP_MAX = 8 << 20
+"""The largest step. Each request for huge pages waits for the other CPUs, so a request should cover several pages."""
 
 _SEAL_SEAL, _SEAL_SHRINK, _SEAL_GROW, _SEAL_WRITE, _SEAL_FUTURE_WRITE = 1, 2, 4, 8, 16
 _ADD_SEALS, _GET_SEALS = 1033, 1034
@@ -74,7 +76,7 @@ class WritableSegment:
     If the store has no memory, it is a file on disk that the node has created. The segment then takes over the descriptor `file`.
     """
 
-    __slots__ = ("backed", "blocks", "emptied", "extents", "fd", "id", "length", "mapping", "memory", "sealed")
+    __slots__ = ("backed", "blocks", "emptied", "extents", "fd", "huge", "id", "length", "mapping", "memory", "sealed")
 
     def __init__(self, number: int, length: int, *, sealed: bool = True, file: int | None = None) -> None:
         self.id = number
@@ -95,6 +97,7 @@ class WritableSegment:
             self.mapping.keep_descriptor(self.fd)
         self.memory = memoryview((ctypes.c_ubyte * length).from_address(self.mapping.address)).cast("B")
         self.backed = 0
+        self.huge = HAS_HUGE_PAGES  # whether to ask for huge pages
         self.extents = Extents(length // PAGE)
         self.blocks: dict[int, int] = {}  # offset to pages
         self.emptied = time.monotonic()
@@ -131,16 +134,16 @@ class WritableSegment:
 
         A file is backed by writing zeros. Other threads may be filling their blocks, so only the caller's is written, which starts at `block`.
         """
-        if end <= self.backed:
+        start = self.backed  # read once, because another thread may raise it
+        if end <= start:
             return
         if sys.platform == "linux" and self.sealed:
-            start, end = self.backed, min(self.length, -(-end // _STEP) * _STEP)
-
-            def populate(at: int, length: int) -> None:
-                os.posix_fallocate(self.fd, at, length)
-                libc.madvise(self.mapping.address + at, length, MADV_POPULATE_WRITE)  # only saves time
-
-            split(start, end - start, populate)
+            step = _STEP if end <= _STEP or not self.huge else HUGE_PAGE if end <= _STEP_MAX else _STEP_MAX
+            end = min(self.length, -(-end // step) * step)
+            if self.huge and end - start <= _STEP_MAX:  # a second thread would cost more than it saves
+                self._populate(start, end - start)
+            else:
+                split(start, end - start, self._populate)
         else:
             start, end = max(self.backed, block), -(-end // PAGE) * PAGE
             zeros = memoryview(bytes(_STEP))
@@ -153,6 +156,28 @@ class WritableSegment:
         if self.backed == self.length and not self.extents.runs[0] and len(self.blocks) == 1:
             fd, self.fd = self.fd, -1  # the node has its own descriptor, and many large values must not exhaust this process's limit
             os.close(fd)
+
+    def _populate(self, start: int, length: int) -> None:
+        """Allocates the memory of a range, and maps it. Raises OSError."""
+        if sys.platform == "linux":
+            self._collapse(start + -start % HUGE_PAGE, (start + length) // HUGE_PAGE * HUGE_PAGE)
+            os.posix_fallocate(self.fd, start, length)
+            libc.madvise(self.mapping.address + start, length, MADV_POPULATE_WRITE)  # only saves time
+
+    def _collapse(self, start: int, end: int) -> None:
+        """Tries to back an aligned range with huge pages, each of which is allocated, mapped and freed in one step instead of 512.
+
+        By default, Linux gives shared memory huge pages only through MADV_COLLAPSE, which it has from 6.1 on. If memory is fragmented, an attempt
+        is slow and fails. So the segment makes no further attempt after a failure.
+        """
+        for at in range(start, end, _STEP_MAX):
+            if sys.platform != "linux" or not self.huge:
+                return
+            length = min(_STEP_MAX, end - at)
+            for page in range(at, at + length, HUGE_PAGE):
+                os.posix_fallocate(self.fd, page, PAGE)  # the kernel does not collapse a range without any page
+            if libc.madvise(self.mapping.address + at, length, MADV_COLLAPSE) and ctypes.get_errno() != errno.EAGAIN:
+                self.huge = False
 
 
 def _seal(fd: int) -> None:
