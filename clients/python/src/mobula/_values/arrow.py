@@ -28,6 +28,14 @@ def reducers() -> dict[type, Callable[[Any], Any]]:
     return {t: _reduce for t in vars(lib).values() if isinstance(t, type) and issubclass(t, lib.Array)}
 
 
+def is_whole(array: Any) -> bool:
+    """Reports whether the buffers of an array are known to have little more than its own rows."""
+    try:
+        return array.offset == 0 and not _has_references(array.type) and bool(array.get_total_buffer_size() <= array.nbytes + _SLACK)
+    except (pa.ArrowException, NotImplementedError):
+        return False
+
+
 def _reduce(array: Any) -> Any:
     return _compact(array).__reduce_ex__(5)
 

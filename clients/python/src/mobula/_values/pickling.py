@@ -38,6 +38,9 @@ class _CodeCache:
 
 _code = _CodeCache()
 
+_ARROW_COLUMNS = frozenset({"ArrowExtensionArray", "ArrowStringArray"})
+"""The classes of the Arrow-backed columns of pandas. Their modules differ between versions."""
+
 
 class _MixedCodeError(Exception):
     """A value has both a class with a separate pickle and other code that is pickled by value. The two may share functions and global variables."""
@@ -79,6 +82,8 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
                 if self.storages is None:
                     self.storages = {}
                 return reduce(obj, self.storages)
+            if t.__name__ in _ARROW_COLUMNS and t.__module__.startswith("pandas.") and t not in copyreg.dispatch_table:
+                return _column_reducer()(obj)
             return super().reducer_override(obj) if t is _cloudpickle.LAZY_IMPORT or t.__module__ == "annotationlib" else NotImplemented
 
         def reduce_code(self, obj: Any) -> Any:
@@ -138,6 +143,14 @@ def _arrow_reducers() -> dict[type, Callable[[Any], Any]]:
     except ImportError:  # an import of pyarrow that has failed can leave its submodules loaded
         return {}
     return arrow.reducers()
+
+
+@cache
+def _column_reducer() -> Callable[[Any], Any]:
+    """Return the reducer of the Arrow-backed columns of pandas. Call this only after the program has imported pyarrow."""
+    from mobula._values import dataframes
+
+    return dataframes.reduce_column
 
 
 @cache
