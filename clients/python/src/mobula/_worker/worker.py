@@ -27,11 +27,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from mobula import _values
-from mobula._calls.call import ACTOR, FUNCTION, METHOD, is_coroutine
+from mobula._calls.call import ACTOR, FUNCTION, INLINE_MAX, METHOD, is_coroutine
 from mobula._gen import session_pb2, task_pb2
 from mobula._session.polling import new_poller
 from mobula._session.process import Task, current, process, short_name
-from mobula._worker import assigned, checkpoint, run, stdio, threads
+from mobula._worker import assigned, checkpoint, heap, run, stdio, threads
 from mobula._worker.definitions import LoadedDefinitions
 from mobula._worker.ending import Ending
 from mobula._worker.run import ActorExit, Entry, Results
@@ -354,6 +354,8 @@ class Worker:
                 self.work.done_scalar(task.handle, packed, run_ns)
                 return
             packed = [_values.Packed(_values.MSGPACK, packed, [], [], len(packed))]
+        elif not task.actor_id and packed and packed[0].size > INLINE_MAX:
+            heap.keep_freed_memory()  # not for actors, of which a node may have thousands
         spent = 0 < entry.max_calls <= entry.runs
         exits = task.exits and self.ending.exit_with_outcome()
         self.work.done(execute, packed, run_ns, exit_actor=exits, exit_worker=spent, waited_ns=task.span.waited_ns if task.span else 0)
