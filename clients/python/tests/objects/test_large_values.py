@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -15,6 +16,7 @@ from support.interrupts import inject_interrupt
 
 import mobula
 from mobula import _values
+from mobula._session.process import session
 from mobula._values import collector
 
 
@@ -123,3 +125,13 @@ def test_repeated_calls_serialize_a_large_argument_once(node: None) -> None:
     small = Counted(6)
     assert mobula.get(sizes.remote(small)) == [6]
     assert small.pickled == 1
+
+
+def test_a_large_argument_is_sent_together_with_its_call(node: None, monkeypatch: pytest.MonkeyPatch) -> None:
+    size: Any = mobula.remote(lambda value, extra: len(value) + extra)
+    assert mobula.get(size.remote(bytes(200_000), 1)) == 200_001
+    s, callers = session(), []
+    kick = s._kick
+    monkeypatch.setattr(s, "_kick", lambda: (callers.append(sys._getframe(1).f_code.co_name), kick()))
+    assert mobula.get(size.remote(bytes(300_000), 2)) == 300_002
+    assert "put" not in callers

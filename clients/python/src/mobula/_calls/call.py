@@ -119,7 +119,11 @@ class Call:
         s = self.session
         task = current.get()
         plain = self.field and not kwargs and process.tracer is None and (task is None or not (task.execute.traceparent or task.execute.baggage))
-        if plain and (encoded := encode_arguments(args, ObjectRef) if args else _no_arguments):
+        encoded = (encode_arguments(args, ObjectRef) if args else _no_arguments) if plain else None
+        if encoded is None and self.large:
+            args, kwargs = self._put_if_large(args, kwargs)
+            encoded = encode_arguments(args, ObjectRef) if plain else None
+        if encoded is not None:
             frame = sys._getframe(2)
             known = s.registry.sites.get((id(frame.f_code), frame.f_lasti))
             site = known[2] if known is not None else _site_field(call_site(s, frame))
@@ -135,8 +139,6 @@ class Call:
             if actor_id:
                 return ObjectRef(s.submit_plain(fields + _ACTOR_ID + actor_id), s, True)
             return ObjectRef(s.submit_plain(fields), s)
-        if self.large:
-            args, kwargs = self._put_if_large(args, kwargs)
         packed, ref_args, keywords = _values.pack_args(args, kwargs, portable=self.portable, function=self.name)
         if self.for_tensors is not None and may_have_tensors(packed, ref_args):
             self._expect_tensors()
@@ -203,7 +205,7 @@ class Call:
             if packed.size <= INLINE_MAX:
                 return x
             self.large = True
-            return ObjectRef(self.session.put(packed), self.session)
+            return ObjectRef(self.session.put(packed, for_call=True), self.session)
 
         return tuple(map(put, args)), {k: put(v) for k, v in kwargs.items()}
 

@@ -214,8 +214,10 @@ class Session(Connection):
             raise
         return task_id
 
-    def put(self, packed: PackedValue, *, call_site: int = 0) -> bytes:
+    def put(self, packed: PackedValue, *, call_site: int = 0, for_call: bool = False) -> bytes:
         """Stores a value as an object and returns its 20-byte id. The process gets one hold on it.
+
+        Set ``for_call`` if a call with this argument is submitted next. The node then gets both in one write.
 
         Raises:
             SessionLost: the session has ended.
@@ -247,7 +249,8 @@ class Session(Connection):
                 conn.out.append(data)
                 if len(self._released) >= _RELEASES:
                     self._append_releases()
-            self._kick()
+            if not for_call:
+                self._kick()
         except BaseException:
             if oid in self._values:  # an interrupt came after the value was queued
                 self.release(oid)
