@@ -71,7 +71,7 @@ SUITES = {
     "workloads": Suite(workloads(), ["ray", "distributed", "frisky"], [go_build("workloads"), "make portable-build"]),
     "ai": Suite(ai(), ["ray", "frisky", "torchmonarch", "torch"]),
     "values": Suite(
-        [script(system, f"values/measure.py {call}", 3) for call in ("parameter_server", "shuffle", "frames") for system in ("Mobula", "Ray")],
+        [script(system, f"values/measure.py {call}", 2) for call in ("parameter_server", "shuffle", "frames") for system in ("Mobula", "Ray")],
         ["ray", "numpy", "pandas", "pyarrow"],
     ),
     "python": Suite(
