@@ -59,6 +59,15 @@ def ai() -> list[Step]:
     ]
 
 
+def calls() -> list[Step]:
+    builds, rounds = {"Mobula": BUILT, "bc73409": BUILT / "baseline"}, 5
+    programs = {"calls": "tasks calls task call short", "simulation": "lock"}
+    return [
+        *(Step(system, cases, [str(built / name), *cases.split()], rounds) for name, cases in programs.items() for system, built in builds.items()),
+        Step("The limit", "frames", [str(BUILT / "calls"), "limit"], rounds),
+    ]
+
+
 def scaling() -> list[Step]:
     return [
         *(drop_in(f"scaling/measure.py shares {nodes}", system) for system in ("Mobula", "Mobula in Go") for nodes in (2, 8, 32)),
@@ -82,6 +91,7 @@ SUITES = {
         [Step("Mobula in Go", "all cases", ["env", "-C", str(ROOT), str(BUILT / "golang"), "-mobula", str(ROOT / "bin/mobula")])],
         build=[go_build("golang")],
     ),
+    "calls": Suite(calls(), build=[go_build("calls"), go_build("simulation"), "tests/bench/calls/build-baseline.sh"]),
     "typescript": Suite(
         [
             Step("Mobula", "calls from Node.js", ["node", str(ROOT / "clients/typescript/bench/calls.js"), str(BUILT / "actors")]),

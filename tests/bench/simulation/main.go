@@ -12,6 +12,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/mobula-dev/mobula/tests/bench/sample"
@@ -24,6 +25,8 @@ func main() {
 	var err error
 	if role := os.Getenv(roleVariable); role != "" {
 		err = serve(role, os.Args[1:])
+	} else if slices.Contains(os.Args[1:], "lock") {
+		err = measureLock(context.Background())
 	} else {
 		err = run(context.Background(), sizesOf(sample.Quick()), sample.Record)
 	}
