@@ -3,7 +3,6 @@ package ownership
 import (
 	"encoding/binary"
 	"iter"
-	"math"
 	"math/bits"
 	"slices"
 
@@ -11,7 +10,7 @@ import (
 )
 
 // index finds objects by id. It is a set of hash tables of pointers, with linear probing. A Go map would store every id twice and leave
-// a third of its slots empty, which takes 80 MB instead of 17 MB for a million objects. There are many tables so that each stays small,
+// a third of its slots empty, which takes 80 MB instead of 25 MB for a million objects. There are many tables so that each stays small,
 // because a growing table is rehashed under the node's lock.
 type index struct {
 	seed   Seed
@@ -23,7 +22,9 @@ type index struct {
 // hash position and its actual position is empty.
 type table struct {
 	slots []*Object
-	n     int
+	// hashes has the hash of the object in each slot, or 0. A search reads them instead of the objects, which are seldom in the cache.
+	hashes []uint32
+	n      int
 }
 
 // tableMin is the initial number of slots in a table.
@@ -32,82 +33,90 @@ const tableMin = 8
 // Seed keeps clients from choosing ids that collide in the index. The caller must supply random values.
 type Seed [2]uint64
 
-// place returns an id's table and its hash. The lower bits of the hash select the slot.
-func (x *index) place(oid id.Object) (*table, int) {
+// place returns an id's table and its hash, which is not 0. The lower bits of the hash select the slot.
+//
+// The last byte of the task's id does not select the table. A client counts its tasks there, so a batch of them needs only one table in the cache.
+func (x *index) place(oid *id.Object) (*table, uint32) {
 	const p, q = 0xa0761d6478bd642f, 0xe7037ed1a0b428db // from wyhash; any constants with about half of their bits set would do
 	low, high := binary.LittleEndian.Uint64(oid[:8]), binary.LittleEndian.Uint64(oid[8:16])
-	a, b := bits.Mul64(low^x.seed[0]^p, high^x.seed[1]^q)
-	a, b = bits.Mul64(a^b^uint64(oid.Index()), p)
-	h := a ^ b
-	return &x.tables[h>>56], int(h & math.MaxInt32)
+	h := mix(mix(low^x.seed[0]^p, high<<8^x.seed[1]^q)^uint64(binary.LittleEndian.Uint32(oid[16:])), p)
+	return &x.tables[h>>56], uint32(mix(h^high>>56, q)) | 1<<31
+}
+
+func mix(a, b uint64) uint64 {
+	high, low := bits.Mul64(a, b)
+	return high ^ low
 }
 
 // find returns the slot that holds the object with that id, or the empty slot where it belongs. The table must have slots.
-func (t *table) find(oid id.Object, at int) int {
-	for mask := len(t.slots) - 1; ; at++ {
-		if at &= mask; t.slots[at] == nil || t.slots[at].ID == oid {
-			return at
-		}
+func (t *table) find(oid *id.Object, hash uint32) uint32 {
+	mask := uint32(len(t.hashes) - 1)
+	at := hash & mask
+	for t.hashes[at] != 0 && (t.hashes[at] != hash || t.slots[at].ID != *oid) {
+		at = (at + 1) & mask
 	}
+	return at
 }
 
 // get returns the object with that id, or nil.
 func (x *index) get(oid id.Object) *Object {
-	t, at := x.place(oid)
+	t, hash := x.place(&oid)
 	if t.n == 0 {
 		return nil
 	}
-	return t.slots[t.find(oid, at)]
+	if at := t.find(&oid, hash); t.hashes[at] != 0 {
+		return t.slots[at]
+	}
+	return nil
 }
 
 // add inserts an object under an id. It returns false if the id is already in use.
 func (x *index) add(o *Object, oid id.Object) bool {
-	t, at := x.place(oid)
+	t, hash := x.place(&oid)
 	if 4*(t.n+1) > 3*len(t.slots) {
-		x.grow(t)
+		t.grow()
 	}
-	at = t.find(oid, at)
-	if t.slots[at] != nil {
+	at := t.find(&oid, hash)
+	if t.hashes[at] != 0 {
 		return false
 	}
-	t.slots[at] = o
+	t.slots[at], t.hashes[at] = o, hash
 	t.n++
 	x.n++
 	return true
 }
 
-func (x *index) grow(t *table) {
-	old := t.slots
-	t.slots = make([]*Object, max(tableMin, 2*len(old)))
-	for _, o := range old {
-		if o != nil {
-			_, at := x.place(o.ID)
-			t.slots[t.find(o.ID, at)] = o
+func (t *table) grow() {
+	old, size := *t, max(tableMin, 2*len(t.slots))
+	t.slots, t.hashes = make([]*Object, size), make([]uint32, size)
+	for i, hash := range old.hashes {
+		if hash != 0 {
+			at := t.find(&old.slots[i].ID, hash)
+			t.slots[at], t.hashes[at] = old.slots[i], hash
 		}
 	}
 }
 
 // remove deletes an object if it is in the index, and moves back the objects that it had displaced.
 func (x *index) remove(o *Object) {
-	t, at := x.place(o.ID)
+	t, hash := x.place(&o.ID)
 	if t.n == 0 {
 		return
 	}
-	hole := t.find(o.ID, at)
+	hole := t.find(&o.ID, hash)
 	if t.slots[hole] != o {
 		return
 	}
-	mask := len(t.slots) - 1
-	t.slots[hole] = nil
-	t.n--
-	x.n--
-	for i := (hole + 1) & mask; t.slots[i] != nil; i = (i + 1) & mask {
-		_, home := x.place(t.slots[i].ID)
-		if (i-home)&mask >= (i-hole)&mask {
-			t.slots[hole], t.slots[i] = t.slots[i], nil
+	mask := uint32(len(t.slots) - 1)
+	for i := (hole + 1) & mask; t.hashes[i] != 0; i = (i + 1) & mask {
+		if (i-t.hashes[i])&mask >= (i-hole)&mask {
+			t.slots[hole], t.hashes[hole] = t.slots[i], t.hashes[i]
 			hole = i
 		}
 	}
+	t.slots[hole], t.hashes[hole] = nil, 0
+	t.n--
+	x.n--
 }
 
 // all yields every object, in unspecified order. An object removed during the iteration is not yielded, and an added object may or may
