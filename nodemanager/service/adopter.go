@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -39,15 +38,8 @@ type adopter struct {
 type reconnection struct {
 	previous  []byte // Hello.previous; nil once that job is known to have no driver
 	adoptions map[id.Object]*adoption
-	paused    *pausedFrame // only the session's reader uses it
+	paused    <-chan struct{} // the next frame waits until it is closed; only the session's reader uses it
 	move      driverMove
-}
-
-// pausedFrame is a frame that is handled, before all later frames, when resume is closed.
-type pausedFrame struct {
-	kind    mobulav1.FrameKind
-	payload []byte
-	resume  <-chan struct{}
 }
 
 // adoption is the search for one object.
@@ -75,19 +67,15 @@ func newReconnection(h *mobulav1.Hello) *reconnection {
 	return &reconnection{previous: h.GetPrevious(), adoptions: make(map[id.Object]*adoption), move: driverMove{possible: h.GetMayMove()}}
 }
 
-// pauseFor reports whether a frame names an object that is being searched for, and keeps the frame if so. A value that contains the id by
+// pauseFor reports whether a frame names an object that is being searched for, so that the frame must wait. A value that contains the id by
 // chance is only delayed.
-func (r *reconnection) pauseFor(kind mobulav1.FrameKind, payload []byte) bool {
-	if r == nil || len(r.adoptions) == 0 || kind == mobulav1.FrameKind_FRAME_KIND_QUERY {
+func (r *reconnection) pauseFor(f *inbound) bool {
+	if r == nil || len(r.adoptions) == 0 || f.kind == mobulav1.FrameKind_FRAME_KIND_QUERY {
 		return false
 	}
-	var call mobulav1.Submit
-	if kind == mobulav1.FrameKind_FRAME_KIND_SUBMIT && call.UnmarshalVTUnsafe(payload) != nil {
-		return false // The frame's handler reports the error.
-	}
 	for oid, x := range r.adoptions {
-		if prefix := oid[:id.TaskSize]; x.searching != nil && bytes.Count(payload, prefix) > bytes.Count(call.GetActorId(), prefix) {
-			r.paused = &pausedFrame{kind: kind, payload: slices.Clone(payload), resume: x.searching}
+		if prefix := oid[:id.TaskSize]; x.searching != nil && bytes.Count(f.payload, prefix) > bytes.Count(f.submit.GetActorId(), prefix) {
+			r.paused = x.searching
 			return true
 		}
 	}
@@ -107,20 +95,13 @@ func (r *reconnection) queueCall(aid id.Actor, t *task) *actor {
 	return x.placeholder
 }
 
-// unpause returns the paused frame, and forgets it.
-func (r *reconnection) unpause() *pausedFrame {
-	f := r.paused
-	r.paused = nil
-	return f
-}
-
-// nextFrame returns the paused frame, or else the next frame that has arrived.
-func (s *session) nextFrame() (kind mobulav1.FrameKind, payload []byte, ok bool, err error) {
-	if r := s.reconnection; r != nil && r.paused != nil {
-		f := r.unpause()
-		return f.kind, f.payload, true, nil
+// awaitResume waits until the frame for which pauseFor has returned true may be tried again. The search has a time limit, and stops with the
+// node. The caller must not hold the lock.
+func (r *reconnection) awaitResume() {
+	if r != nil && r.paused != nil {
+		<-r.paused
+		r.paused = nil
 	}
-	return s.conn.Next()
 }
 
 // onAdopt starts an adoption.

@@ -44,7 +44,6 @@ type dispatcher struct {
 	explainer deadlockDetector
 
 	// Scratch messages are reused, so that frequent frames need no allocation.
-	scratchDone    mobulav1.Done
 	scratchExecute mobulav1.Execute
 	scratchSubmit  mobulav1.Submit
 }

@@ -10,15 +10,9 @@ import (
 )
 
 // onDone handles the outcome of a task that a worker reports.
-func (dp *dispatcher) onDone(s *session, payload []byte) error {
+func (dp *dispatcher) onDone(s *session, m *mobulav1.Done, results []parsedValue) error {
 	if s.worker == nil {
 		return &wire.ProtocolError{Reason: "frame that only a worker sends"}
-	}
-	m := &dp.scratchDone
-	results := m.Results[:0]
-	*m = mobulav1.Done{Results: results}
-	if err := m.UnmarshalVT(payload); err != nil {
-		return err
 	}
 	if m.GetHandle() == 0 && m.GetExitActor() { // The actor exits outside of a call.
 		if actors := s.worker.Actors(); len(actors) == 1 {
@@ -47,7 +41,7 @@ func (dp *dispatcher) onDone(s *session, payload []byte) error {
 		dp.workers.onLeaving(w)
 	}
 	dp.lifecycle.Returned(&t.Task, m.GetRunNs(), dp.loop.now())
-	err := dp.outcome(t, w, m)
+	err := dp.outcome(t, w, m, results)
 	if err != nil {
 		dp.malformed(t, err)
 	}
@@ -68,7 +62,7 @@ func (dp *dispatcher) malformed(t *task, err error) {
 }
 
 // outcome resolves the results of a task that succeeded. For a task that failed, the lifecycle machine decides on a retry.
-func (dp *dispatcher) outcome(t *task, w *worker, m *mobulav1.Done) error {
+func (dp *dispatcher) outcome(t *task, w *worker, m *mobulav1.Done, results []parsedValue) error {
 	if m.GetFailed() {
 		var e *mobulav1.ErrorValue
 		if len(m.Results) == 1 {
@@ -77,7 +71,7 @@ func (dp *dispatcher) outcome(t *task, w *worker, m *mobulav1.Done) error {
 		if !dp.lifecycle.Failed(&t.Task, e, t.tmpl.retriable(m.GetErrorNames()), dp.loop.now()) {
 			return &wire.ProtocolError{Reason: fmt.Sprintf("failure with %d values", len(m.Results))}
 		}
-	} else if err := dp.succeeded(t, w, m); err != nil {
+	} else if err := dp.succeeded(t, w, m, results); err != nil {
 		return err
 	}
 	if m.GetExitActor() && t.Actor() != nil {
@@ -97,7 +91,7 @@ func (dp *dispatcher) actorExited(a *actor) {
 }
 
 // succeeded resolves the results of a task and finishes the task.
-func (dp *dispatcher) succeeded(t *task, w *worker, m *mobulav1.Done) error {
+func (dp *dispatcher) succeeded(t *task, w *worker, m *mobulav1.Done, results []parsedValue) error {
 	if len(m.Results) != int(t.tmpl.returns) {
 		return &wire.ProtocolError{Reason: fmt.Sprintf("%s has %d results, got %d", t.tmpl.name, t.tmpl.returns, len(m.Results))}
 	}
@@ -107,14 +101,15 @@ func (dp *dispatcher) succeeded(t *task, w *worker, m *mobulav1.Done) error {
 	dp.workers.preload(w.job)
 	i := 0
 	for o := range t.results {
-		if err := dp.objects.resolveEncoded(w.session, o, m.Results[i]); err != nil {
+		if err := dp.objects.resolveParsed(w.session, o, &results[i]); err != nil {
 			return err
 		}
 		i++
 	}
 	if t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
 		if first := t.actor().creation.object(); first.Value() == nil { // The first run of the constructor crashed.
-			if err := dp.objects.resolveEncoded(w.session, first, m.Results[0]); err != nil {
+			results[0].parse(m.Results[0])
+			if err := dp.objects.resolveParsed(w.session, first, &results[0]); err != nil {
 				return err
 			}
 		}

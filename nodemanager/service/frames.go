@@ -12,22 +12,24 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
-// frames handles all complete frames that the session has received.
-func (n *Node) frames(s *session) error {
-	for {
-		kind, payload, ok, err := s.nextFrame()
-		if err != nil || !ok || s.reconnection.pauseFor(kind, payload) {
-			return err
-		}
-		if err := n.frame(s, kind, payload); err != nil {
-			return fmt.Errorf("frame %v of %s: %w", kind, s, err)
+// frames handles the frames of an inbox, up to the first one that fails or must wait.
+func (n *Node) frames(s *session, in *inbox) error {
+	for f := in.peek(); f != nil && !s.reconnection.pauseFor(f); f = in.peek() {
+		in.advance()
+		if err := n.frame(s, f); err != nil {
+			return fmt.Errorf("frame %v of %s: %w", f.kind, s, err)
 		}
 	}
+	return nil
 }
 
 // frame routes one frame to its component. An error means that the peer has violated the protocol, and closes the session.
 // Every other failure is reported to the client in a result or a reply.
-func (n *Node) frame(s *session, kind mobulav1.FrameKind, payload []byte) error {
+func (n *Node) frame(s *session, f *inbound) error {
+	if f.err != nil {
+		return f.err
+	}
+	kind, payload := f.kind, f.payload
 	if s.link != nil {
 		defer n.remote.dropTemporaryHolds()
 		if kind != mobulav1.FrameKind_FRAME_KIND_NOTICE {
@@ -39,9 +41,9 @@ func (n *Node) frame(s *session, kind mobulav1.FrameKind, payload []byte) error 
 	}
 	switch kind {
 	case mobulav1.FrameKind_FRAME_KIND_SUBMIT:
-		return n.tasks.onSubmit(s, payload)
+		return n.tasks.onSubmit(s, f.task, &f.submit)
 	case mobulav1.FrameKind_FRAME_KIND_DONE:
-		return n.dispatcher.onDone(s, payload)
+		return n.dispatcher.onDone(s, &f.done, f.results)
 	case mobulav1.FrameKind_FRAME_KIND_YIELD:
 		return n.streams.onYield(s, payload)
 	case mobulav1.FrameKind_FRAME_KIND_CHECKPOINT:
@@ -148,7 +150,7 @@ type readable[M any] interface {
 }
 
 // handle decodes the message of a frame and calls its handler. The handlers of the most frequent frames do not use it:
-// they decode the payload into a message that they reuse.
+// their messages are reused.
 func handle[M any, P readable[M]](s *session, payload []byte, handler func(*session, P) error) error {
 	m := P(new(M))
 	if err := m.UnmarshalVT(payload); err != nil {

@@ -195,19 +195,21 @@ func (ot *objectTable) resolve(o *ownership.Object, v *ownership.Value) {
 	}
 }
 
-// decode checks an encoded value from a client or a peer. If the value is in shared memory, decode seals it in the store. The result keeps
-// encoded.
+// decode parses a value and admits it. The result keeps encoded.
 func (ot *objectTable) decode(s *session, oid id.Object, encoded []byte) (*ownership.Value, error) {
-	m := &ot.scratchValue
-	resetValue(m)
-	if err := m.UnmarshalVTUnsafe(encoded); err != nil {
-		return nil, fmt.Errorf("value of object %v: %w", oid, err)
+	var p parsedValue
+	p.parse(encoded)
+	return ot.admit(s, oid, &p)
+}
+
+// admit checks a value from a client or a peer, and finds its refs. If the value is in shared memory, admit seals it in the store.
+func (ot *objectTable) admit(s *session, oid id.Object, p *parsedValue) (*ownership.Value, error) {
+	m, v, encoded := &p.message, p.value, p.value.Encoded
+	if p.err != nil {
+		return nil, fmt.Errorf("value of object %v: %w", oid, p.err)
 	}
 	if m.GetFormat() == mobulav1.ValueFormat_VALUE_FORMAT_UNSPECIFIED {
 		return nil, &wire.ProtocolError{Reason: fmt.Sprintf("value of object %v has no format", oid)}
-	}
-	v := &ownership.Value{
-		Encoded: encoded, Size: uint64(len(encoded)), Failed: m.GetFormat() == mobulav1.ValueFormat_VALUE_FORMAT_ERROR,
 	}
 	if refs := m.GetRefs(); len(refs) > 0 {
 		if string(refs) == wire.RefsOmitted && s.link != nil {
@@ -401,14 +403,14 @@ func (ot *objectTable) find(s *session, oid id.Object, lent bool) *ownership.Obj
 	return o
 }
 
-// resolveEncoded decodes a value from a worker, and resolves an object to it. An object that has a value keeps it, which happens when a
+// resolveParsed admits a value from a worker, and resolves an object to it. An object that has a value keeps it, which happens when a
 // task runs again for another of its results.
-func (ot *objectTable) resolveEncoded(s *session, o *ownership.Object, encoded []byte) error {
+func (ot *objectTable) resolveParsed(s *session, o *ownership.Object, p *parsedValue) error {
 	if o.Value() != nil {
-		ot.storage.discardValue(s, encoded)
+		ot.storage.discardValue(s, p.value.Encoded)
 		return nil
 	}
-	v, err := ot.decode(s, o.ID, encoded)
+	v, err := ot.admit(s, o.ID, p)
 	if err == nil {
 		ot.resolve(o, v)
 	}

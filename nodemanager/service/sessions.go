@@ -52,7 +52,7 @@ type sessionServer struct {
 	peers     *peerLinks
 
 	applyEffects func()
-	frames       func(s *session) error
+	frames       func(s *session, in *inbox) error
 	sessionEnded func(s *session, err error)
 }
 
@@ -318,49 +318,63 @@ func (ss *sessionServer) serve(s *session) {
 	s.conn.DropBuffers() // The records of dead actors still refer to the session.
 }
 
-// read handles all frames that have arrived as one event, and then waits for more.
+// read handles the frames that have arrived, and then waits for more.
 func (ss *sessionServer) read(s *session) error {
-	var dirty []*session
 	for { // Frames may have arrived together with Hello.
-		ss.loop.beginEvent()
-		if s.link != nil && (s.link.peerDead || ss.lease.isOverAt(ss.loop.now())) { // The connection is closed, but frames that were read before may be left.
-			ss.loop.unlock()
-			return cmp.Or(s.conn.Err(), errLeaseOver)
-		}
-		err := ss.frames(s)
-		ss.applyEffects()
-		ss.jobs.replenish(s)
-		if s.worker != nil {
-			ss.lifecycle.Replenish(&s.worker.Executor)
-			ss.loop.applyLifecycleEffects()
-		}
-		dirty = ss.loop.takeDirty(dirty[:0])
-		caughtUp := ss.overflow.throttle()
-		ss.loop.unlock()
-		for _, d := range dirty {
-			d.conn.TryFlush()
+		in, _ := inboxes.Get().(*inbox)
+		malformed := in.fill(s.conn)
+		err := cmp.Or(ss.handleAll(s, in), malformed)
+		full := len(in.frames) == inboxMax
+		if in.recycle(); err == nil && !full {
+			err = s.conn.Fill()
 		}
 		if err != nil {
-			if needed, ok := errors.AsType[*digestNeededError](err); ok {
-				needed.fill(ss.loop, ss.jobs)
-				continue
-			}
-			if needed, ok := errors.AsType[*programNeededError](err); ok {
-				if err = ss.peering.copyProgram(ss, s.link, needed); err == nil {
-					continue
-				}
-			}
-			return err
-		}
-		if caughtUp != nil {
-			ss.overflow.pause(caughtUp)
-		}
-		if r := s.reconnection; r != nil && r.paused != nil {
-			<-r.paused.resume // The search has a time limit, and stops with the node.
-		} else if err := s.conn.Fill(); err != nil {
 			return err
 		}
 	}
+}
+
+// handleAll handles the frames of an inbox. That is one event, unless a frame needs work that is done without the lock.
+func (ss *sessionServer) handleAll(s *session, in *inbox) error {
+	for {
+		err := ss.handleAsEvent(s, in)
+		if needed, ok := errors.AsType[*digestNeededError](err); ok {
+			needed.fill(ss.loop, ss.jobs)
+			err = nil
+		} else if needed, ok := errors.AsType[*programNeededError](err); ok {
+			err = ss.peering.copyProgram(ss, s.link, needed)
+		}
+		if err != nil || in.peek() == nil {
+			return err
+		}
+		s.reconnection.awaitResume()
+	}
+}
+
+// handleAsEvent takes the lock, handles frames of an inbox, and flushes the frames that they have caused.
+func (ss *sessionServer) handleAsEvent(s *session, in *inbox) error {
+	ss.loop.beginEvent()
+	if s.link != nil && (s.link.peerDead || ss.lease.isOverAt(ss.loop.now())) { // The connection is closed, but frames that were read before may be left.
+		ss.loop.unlock()
+		return cmp.Or(s.conn.Err(), errLeaseOver)
+	}
+	err := ss.frames(s, in)
+	ss.applyEffects()
+	ss.jobs.replenish(s)
+	if s.worker != nil {
+		ss.lifecycle.Replenish(&s.worker.Executor)
+		ss.loop.applyLifecycleEffects()
+	}
+	dirty := ss.loop.takeDirty(make([]*session, 0, 8))
+	caughtUp := ss.overflow.throttle()
+	ss.loop.unlock()
+	for _, d := range dirty {
+		d.conn.TryFlush()
+	}
+	if err == nil && caughtUp != nil {
+		ss.overflow.pause(caughtUp)
+	}
+	return err
 }
 
 // onCallSite registers a source location under the session's next number.

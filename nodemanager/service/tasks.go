@@ -44,9 +44,7 @@ type taskTable struct {
 	children map[uint64]family     // the unfinished tasks, by the handle of the task that submitted them
 	paused   map[*task]*time.Timer // tasks that wait before their retry
 
-	// Scratch messages are reused, so that frequent frames need no allocation.
-	scratchSubmit mobulav1.Submit
-	scratchValue  mobulav1.Value
+	scratchValue mobulav1.Value // is reused, so that arguments need no allocation
 }
 
 // actorSubmitter takes the tasks that create or call an actor.
@@ -84,14 +82,8 @@ type lineageRecorder interface {
 }
 
 // onSubmit accepts a task. If the spec cannot be run, the task's results resolve to an error. Only a protocol violation closes the session.
-func (ts *taskTable) onSubmit(s *session, payload []byte) error {
-	if err := s.spend(len(payload)); err != nil {
-		return err
-	}
-	m := &ts.scratchSubmit
-	resetSubmit(m)
-	raw := append(make([]byte, 0, len(payload)), payload...)
-	if err := m.UnmarshalVTUnsafe(raw); err != nil {
+func (ts *taskTable) onSubmit(s *session, t *task, m *mobulav1.Submit) error {
+	if err := s.spend(len(t.raw)); err != nil {
 		return err
 	}
 	if m.GetSequence() != s.sequence+1 {
@@ -112,10 +104,8 @@ func (ts *taskTable) onSubmit(s *session, payload []byte) error {
 	if !tmpl.options.GetStreaming() && s.link == nil && ts.joinExisting(s, tid, tmpl, m) { // A stream is never shared, because its items would have to be sent again.
 		return nil
 	}
-	t := &task{
-		first: ownership.Object{ID: tid.Object(0), CallSite: m.GetCallSite()}, tmpl: tmpl, from: s, raw: raw,
-		submitted: ts.loop.now(), parent: ts.parentOf(s, m.GetParent()),
-	}
+	t.first.ID, t.first.CallSite = tid.Object(0), m.GetCallSite()
+	t.tmpl, t.from, t.submitted, t.parent = tmpl, s, ts.loop.now(), ts.parentOf(s, m.GetParent())
 	t.Sched.Record = t
 	t.Init(&tmpl.lifecycle)
 	if s.worker != nil {
