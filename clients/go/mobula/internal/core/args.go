@@ -30,10 +30,10 @@ type Args struct {
 	complete bool // all were read, and the function runs or has run
 }
 
-// NewArgs opens the arguments of an Execute frame, and notifies b if it has to wait for one. Refs inside the arguments belong to the returned scope, which
-// is nil if there are none.
-func NewArgs(rt *Runtime, f *Func, m *mobulav1.Execute, b session.Blocker) (*Args, *session.Scope, error) {
-	in := &Args{rt: rt, resolved: m.GetResolved(), fn: f}
+// OpenArgs opens the arguments of an Execute frame into a zero Args, and notifies b if it has to wait for one. Refs inside the arguments belong to the
+// returned scope, which is nil if there are none.
+func OpenArgs(in *Args, rt *Runtime, f *Func, m *mobulav1.Execute, b session.Blocker) (*session.Scope, error) {
+	in.rt, in.resolved, in.fn = rt, m.GetResolved(), f
 	in.opened = in.first[:0]
 	var inside []byte
 	open := func(encoded []byte) error {
@@ -52,7 +52,7 @@ func NewArgs(rt *Runtime, f *Func, m *mobulav1.Execute, b session.Blocker) (*Arg
 	}
 	if err != nil {
 		in.Close()
-		return nil, nil, err
+		return nil, err
 	}
 	in.options.Copy = copyInto
 	var sc *session.Scope
@@ -63,9 +63,9 @@ func NewArgs(rt *Runtime, f *Func, m *mobulav1.Execute, b session.Blocker) (*Arg
 	in.dec.Reset(in.opened[0].Encoded, in.options)
 	if in.count, err = in.dec.BeginArray(); err != nil {
 		in.Close()
-		return nil, nil, badValue(err)
+		return nil, badValue(err)
 	}
-	return in, sc, nil
+	return sc, nil
 }
 
 // valueOf returns the value of a ref argument. The node leaves the value out if it does not fit the frame with the other arguments, or if it was lost and

@@ -96,20 +96,30 @@ var ErrReturned = errors.New("the task has returned")
 
 type contextKey struct{}
 
-// scope is what a context carries.
+// scope is a context that carries a runtime, and in a worker a task.
 type scope struct {
-	rt   *Runtime
-	task *Task
+	context.Context //nolint:containedctx // It is the parent.
+	rt              *Runtime
+	task            *Task
+}
+
+// Value implements context.Context.
+func (s *scope) Value(key any) any {
+	if _, ok := key.(contextKey); ok {
+		return s
+	}
+	return s.Context.Value(key)
 }
 
 // WithRuntime returns a context that carries rt.
 func WithRuntime(ctx context.Context, rt *Runtime) context.Context {
-	return context.WithValue(ctx, contextKey{}, &scope{rt: rt})
+	return &scope{Context: ctx, rt: rt}
 }
 
-// WithTask returns a context that carries a running task.
+// WithTask returns a context that carries a running task. The context is stored in the task, so a task can have only one.
 func WithTask(ctx context.Context, rt *Runtime, t *Task) context.Context {
-	return context.WithValue(ctx, contextKey{}, &scope{rt: rt, task: t})
+	t.scope = scope{Context: ctx, rt: rt, task: t}
+	return &t.scope
 }
 
 // From returns the runtime and the task of a context; the runtime is the default one when it carries none.
@@ -135,7 +145,8 @@ type Task struct {
 	// Blocker releases the task's CPU while the task is blocked.
 	Blocker session.Blocker
 
-	exit atomic.Bool // the actor exits after this call
+	scope scope
+	exit  atomic.Bool // the actor exits after this call
 
 	mu   sync.Mutex // guards seen
 	seen map[id.Task]uint32

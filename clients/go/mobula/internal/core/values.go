@@ -256,8 +256,9 @@ type Results struct {
 	ctx    context.Context
 	rt     *Runtime
 	Values [][]byte
-	Items  Yielder // receives the items if the result is a stream
-	inline int     // total bytes of the results that go inline
+	first  [1][]byte // the array behind Values, unless the call has several results
+	Items  Yielder   // receives the items if the result is a stream
+	inline int       // total bytes of the results that go inline
 	err    error
 	failed bool
 	holds  []any // the holds on the refs inside the results
@@ -291,6 +292,9 @@ func Set[T any](out *Results, v T) {
 		return
 	}
 	out.inline += len(encoded)
+	if out.Values == nil {
+		out.Values = out.first[:0]
+	}
 	out.Values = append(out.Values, encoded)
 	out.holds = append(out.holds, e.Release()...)
 }

@@ -60,19 +60,26 @@ type Actor struct {
 // ID returns the actor's id.
 func (a *Actor) ID() id.Actor { return a.Object.id.Task() }
 
-// frames are reused for encoding; a frame is needed only until it is appended to the connection.
-var submits = sync.Pool{New: func() any { return new(mobulav1.Submit) }}
+// submitFrame is a Submit with room for its ids.
+type submitFrame struct {
+	mobulav1.Submit
+	task  id.Task
+	actor id.Actor
+}
 
-// laterFields is the most that the fields of a Submit take that are set after its credit was taken: sequence, template, call site, actor.
+// submits are reused, because a frame is needed only until it is appended to the connection.
+var submits = sync.Pool{New: func() any { return new(submitFrame) }}
+
+// laterFields is the most that the fields of a Submit take that are set after its credit was taken: sequence, template, call site.
 // The node counts whole payloads; a client that spends a little more than it sends never overdraws.
-const laterFields = 11 + 6 + 6 + 18
+const laterFields = 11 + 6 + 6
 
 // Submit sends a submission and returns its results' handles. It fails without sending when ctx ends before there is credit, when the
 // session has ended, or when the frame would be too large.
 func (s *Session) Submit(ctx context.Context, sub *Submission, b Blocker) ([]Object, error) {
-	m, _ := submits.Get().(*mobulav1.Submit)
-	defer submits.Put(m)
-	fillSubmit(m, sub)
+	f, _ := submits.Get().(*submitFrame)
+	defer submits.Put(f)
+	m := f.fill(sub)
 	size := uint64(m.SizeVT() + laterFields)
 	s.mu.Lock()
 	if err := s.reserveLocked(ctx, size, b); err != nil {
@@ -94,11 +101,13 @@ func (s *Session) Submit(ctx context.Context, sub *Submission, b Blocker) ([]Obj
 	return objects, nil
 }
 
-// fillSubmit sets what does not depend on the session's state.
-func fillSubmit(m *mobulav1.Submit, sub *Submission) {
+// fill sets what does not depend on the session's state.
+func (f *submitFrame) fill(sub *Submission) *mobulav1.Submit {
+	m := &f.Submit
+	f.task = sub.TaskID
 	refs := m.RefArgs[:0]
 	*m = mobulav1.Submit{
-		TaskId: sub.TaskID[:], Args: sub.Args, Parent: sub.Parent, TimeoutNs: int64(sub.Timeout),
+		TaskId: f.task[:], Args: sub.Args, Parent: sub.Parent, TimeoutNs: int64(sub.Timeout),
 		Traceparent: sub.Traceparent, Tracestate: sub.Tracestate, Baggage: sub.Baggage, Keywords: sub.Keywords,
 	}
 	for i := range sub.Refs {
@@ -107,6 +116,11 @@ func fillSubmit(m *mobulav1.Submit, sub *Submission) {
 		})
 	}
 	m.RefArgs = refs
+	if sub.Actor != nil {
+		f.actor = sub.Actor.ID()
+		m.ActorId = f.actor[:]
+	}
+	return m
 }
 
 func (s *Session) submitLocked(m *mobulav1.Submit, sub *Submission) ([]Object, error) {
@@ -121,10 +135,6 @@ func (s *Session) submitLocked(m *mobulav1.Submit, sub *Submission) ([]Object, e
 		return nil, err
 	}
 	m.Template = template
-	if a := sub.Actor; a != nil {
-		aid := a.ID()
-		m.ActorId = aid[:]
-	}
 	m.Sequence = s.sequence + 1
 	if err := s.sendLocked(mobulav1.FrameKind_FRAME_KIND_SUBMIT, m); err != nil {
 		return nil, fmt.Errorf("submit %v: %w", sub.TaskID, err)

@@ -80,7 +80,7 @@ func (w *Worker) balance() {
 // release the CPU. It needs mu, so that the frames keep their order. A send error is ignored, because a closed session also stops the wait.
 func (w *Worker) releaseCPU(c *call, asked *mobulav1.Awaited, awaited ...*mobulav1.Awaited) {
 	c.asked = asked != nil
-	m := mobulav1.Blocked{Handle: c.frame.GetHandle(), Asked: asked, Awaited: awaited}
+	m := mobulav1.Blocked{Handle: c.handle, Asked: asked, Awaited: awaited}
 	if c.lane.limit == 1 && c.task.Actor.IsZero() {
 		m.Returned = w.takeQueue(c.lane)
 	}
@@ -89,7 +89,7 @@ func (w *Worker) releaseCPU(c *call, asked *mobulav1.Awaited, awaited ...*mobula
 
 // reacquireCPU tells the node that a call continues. It needs mu, as releaseCPU does.
 func (w *Worker) reacquireCPU(c *call) {
-	_ = w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_UNBLOCKED, &mobulav1.Unblocked{Handle: c.frame.GetHandle()})
+	_ = w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_UNBLOCKED, &mobulav1.Unblocked{Handle: c.handle})
 	w.rt.Session.Kick()
 }
 

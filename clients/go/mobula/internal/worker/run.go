@@ -25,35 +25,39 @@ import (
 
 // outcome is the result of running a call.
 type outcome struct {
-	args   *core.Args // open until the outcome has been encoded, because the outcome may refer to them
+	args   core.Args // open until the outcome has been encoded, because the outcome may refer to them
 	values [][]byte
-	out    *core.Results  // holds the refs inside the values
+	out    core.Results   // holds the refs inside the values
 	keep   *session.Scope // refs that came as arguments; nil when there were none
 	err    error
 	ran    bool // the user's code was called, so even a failed call may have had effects
+	done   mobulav1.Done
 }
 
 // errGoexit is the outcome of a function that neither returned nor panicked.
-var errGoexit = errors.New("the function exited its goroutine without returning: it called runtime.Goexit, as FailNow of package testing does")
+var errGoexit = &userError{errors.New("the function exited its goroutine without returning: it called runtime.Goexit, as FailNow of package testing does")}
+
+// clockStart is the origin of the times of calls. The time since it takes one reading of the clock, and time.Now takes two.
+var clockStart = time.Now()
 
 // run executes one call and appends its outcome. If user code panics or exits the goroutine, the task fails and the worker continues. In the second case
 // run does not return, but it still appends the outcome.
 func (w *Worker) run(c *call) {
-	c.started = time.Now()
-	o := outcome{err: &userError{err: errGoexit}} // stays unless invoke replaces it
-	defer w.finish(c, &o)
-	w.invoke(c, &o)
+	o, _ := outcomes.Get().(*outcome)
+	o.err = errGoexit // stays unless invoke replaces it
+	defer w.finish(c, o, time.Since(clockStart))
+	w.invoke(c, o)
 }
 
 // finish appends the outcome of a call.
-func (w *Worker) finish(c *call, o *outcome) {
-	m := c.frame
-	done := &mobulav1.Done{Handle: m.GetHandle(), Results: o.values}
+func (w *Worker) finish(c *call, o *outcome, started time.Duration) {
+	m, done := c.frame, &o.done
+	done.Handle, done.Results = c.handle, o.values
 	if o.keep != nil {
 		o.keep.Keep()
 	}
 	if race := gotest.NewRace(); race != nil {
-		if o.err == nil && o.out != nil {
+		if o.err == nil {
 			o.out.Discard()
 		}
 		o.err = &userError{err: errors.Join(race, o.err)}
@@ -61,18 +65,14 @@ func (w *Worker) finish(c *call, o *outcome) {
 	if o.err != nil {
 		e := w.failure(c, o.err, o.ran)
 		if o.ran {
-			w.saveForReplay(c, o.args, e)
+			w.saveForReplay(c, &o.args, e)
 		}
 		done.Failed, done.ErrorNames = true, core.Registered(e)
 		done.Results = [][]byte{errorvalue.Encode(e)}
 	}
-	if o.args != nil {
-		o.args.Close()
-	}
-	done.RunNs, done.WaitedNs = max(1, int64(time.Since(c.started))), c.waitedNs
-	if c.task != nil {
-		done.ExitActor = c.task.Exits()
-	}
+	o.args.Close()
+	done.RunNs, done.WaitedNs = max(1, int64(time.Since(clockStart)-started)), c.waitedNs
+	done.ExitActor = c.task.Exits()
 	// CUDA keeps the devices that it saw first, and their memory, so the next task needs a new process.
 	done.ExitWorker = len(m.GetGpus()) > 0 && c.tmpl.frame.GetKind() == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION
 	w.mu.Lock()
@@ -91,13 +91,14 @@ func (w *Worker) finish(c *call, o *outcome) {
 	if err := w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_DONE, done); err != nil {
 		w.tooLarge(c, done, err)
 	}
-	runtime.KeepAlive(o) // otherwise the refs in the results might be released before they are sent
 	if done.ExitWorker {
 		w.flush()
 		w.exitOnce.Do(func() { close(w.exit) })
 	} else if more {
 		w.rt.Session.Kick()
 	}
+	c.recycle(o)
+	runtime.KeepAlive(o) // otherwise the refs in the results might be released before they are sent
 }
 
 // tooLarge replaces an outcome that does not fit a frame with an error that says so.
@@ -185,23 +186,21 @@ func (w *Worker) invoke(c *call, o *outcome) {
 		o.err = err
 		return
 	}
-	in, keep, err := core.NewArgs(w.rt, f, c.frame, c.task.Blocker)
-	if err != nil {
+	if o.keep, err = core.OpenArgs(&o.args, w.rt, f, c.frame, c.task.Blocker); err != nil {
 		o.err = err
 		span.End(err)
 		return
 	}
-	o.args, o.keep = in, keep
 	debug.SetPanicOnFault(true) // a fault in borrowed memory then fails only this call, not the process
 	defer func() {
-		o.ran = in.Complete()
+		o.ran = o.args.Complete()
 		if v := recover(); v != nil {
 			o.err = &userError{err: &panicked{value: w.explain(v), stack: debug.Stack()}}
 		}
 		span.End(o.err)
 	}()
-	o.out = core.NewResults(ctx, w.rt)
-	o.values, o.err = w.call(ctx, c, in, o.out)
+	o.out = *core.NewResults(ctx, w.rt)
+	o.values, o.err = w.call(ctx, c, &o.args, &o.out)
 }
 
 // unregistered is the outcome of a call to a function that no generated code has registered.
@@ -228,6 +227,7 @@ func (w *Worker) call(ctx context.Context, c *call, in *core.Args, out *core.Res
 	if w.setup != nil {
 		middleware = core.MiddlewareOf(ctx)
 	}
+	c.exposed = f.Stream || middleware != nil
 	var state any
 	var err error
 	if middleware == nil {
@@ -319,7 +319,8 @@ func (w *Worker) context(base context.Context, c *call) (context.Context, teleme
 		return nil, telemetry.Active{}, err
 	}
 	c.blocker = blocker{w: w, c: c}
-	t := &core.Task{
+	t := &c.task
+	*t = core.Task{
 		ID: tid, Attempt: m.GetAttempt(), Handle: m.GetHandle(), Func: c.tmpl.f, Incarnation: m.GetIncarnation(),
 		Resources: m.GetResources(), MayRunAgain: m.GetMayRunAgain(), Blocker: &c.blocker,
 	}
@@ -351,7 +352,7 @@ func (w *Worker) context(base context.Context, c *call) (context.Context, teleme
 		cancel = func(cause error) { outer(cause); stop() }
 	}
 	w.mu.Lock()
-	c.cancel, c.task = cancel, t
+	c.cancel = cancel
 	w.began(c)
 	stopped := c.stopped
 	w.mu.Unlock()

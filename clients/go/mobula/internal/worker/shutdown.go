@@ -142,7 +142,7 @@ func (w *Worker) awaitReturns(running []*call) {
 	defer cancel()
 	for pause := backoff.New(time.Millisecond, returnTimeout/20); ; {
 		w.mu.Lock()
-		running = slices.DeleteFunc(running, func(c *call) bool { return w.calls[c.frame.GetHandle()] != c })
+		running = slices.DeleteFunc(running, func(c *call) bool { return w.calls[c.handle] != c })
 		w.mu.Unlock()
 		if len(running) == 0 || !pause.Wait(ctx) {
 			return

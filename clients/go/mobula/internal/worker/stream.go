@@ -68,7 +68,7 @@ func (s *stream) mayYield() bool { return s.w.itemsUsed < s.w.itemsGranted || s.
 func (s *stream) send(value []byte) bool {
 	s.items++
 	s.w.itemsUsed += session.SizeOf(value) + itemOverhead
-	m := mobulav1.Yield{Handle: s.c.frame.GetHandle(), Index: uint32(s.items), Value: value}
+	m := mobulav1.Yield{Handle: s.c.handle, Index: uint32(s.items), Value: value}
 	_ = s.w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_YIELD, &m) // it fails only with the session, and then the process exits
 	return true
 }

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"math"
 	"sync"
-	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
@@ -79,15 +78,16 @@ type lane struct {
 
 // call is one Execute frame, from its arrival to its outcome.
 type call struct {
-	frame   *mobulav1.Execute
+	handle  uint64
+	frame   *mobulav1.Execute // valid while the call is in Worker.calls, and for its own goroutine until recycle
 	tmpl    *template
 	lane    *lane
 	refused error // why the call must not run; nil if it may
 	begun   bool
+	exposed bool // user code has a function that refers to the frame or the outcome; see recycle
 	cancel  context.CancelCauseFunc
 	stopped *cancelled
-	started time.Time
-	task    *core.Task
+	task    core.Task
 	blocker blocker
 
 	runs       bool   // its task has started and has not finished
@@ -130,7 +130,7 @@ func (w *Worker) Exiting() <-chan struct{} { return w.exit }
 func (w *Worker) Frame(kind mobulav1.FrameKind, payload []byte) error {
 	switch kind {
 	case mobulav1.FrameKind_FRAME_KIND_EXECUTE:
-		m := new(mobulav1.Execute)
+		m, _ := frames.Get().(*mobulav1.Execute)
 		if err := m.UnmarshalVT(payload); err != nil {
 			return err
 		}
@@ -222,7 +222,7 @@ func (w *Worker) execute(m *mobulav1.Execute) error {
 			l = &lane{number: l.number, limit: 1} // The error does not wait for the actor's other calls.
 		}
 	}
-	c := &call{frame: m, tmpl: t, lane: l, refused: refused}
+	c := &call{handle: m.GetHandle(), frame: m, tmpl: t, lane: l, refused: refused}
 	w.calls[m.GetHandle()] = c
 	l.queue = append(l.queue, c)
 	if l.running < l.limit {
@@ -314,8 +314,8 @@ func (w *Worker) revoke(number uint32) error {
 func (w *Worker) takeQueue(l *lane) []uint64 {
 	var handles []uint64
 	for _, c := range l.queue {
-		handles = append(handles, c.frame.GetHandle())
-		delete(w.calls, c.frame.GetHandle())
+		handles = append(handles, c.handle)
+		delete(w.calls, c.handle)
 	}
 	l.queue = nil
 	return handles
