@@ -57,12 +57,12 @@ func run(args []string) error {
 	for _, file := range response.GetFile() {
 		file.Content = new(shortenUnsafe(file.GetContent()))
 		if strings.HasSuffix(file.GetName(), "controlplane_vtproto.pb.go") {
-			file.Content = new(shortenVarints(shortenRPCs(file.GetContent())))
+			file.Content = new(shortenRPCs(file.GetContent()))
 		}
 		if strings.HasSuffix(file.GetName(), "value_vtproto.pb.go") {
 			file.Content = new(file.GetContent() + sharedFunctions)
 		}
-		file.Content = new(shortenErrors(file.GetContent()))
+		file.Content = new(shortenErrors(shortenVarints(file.GetContent())))
 	}
 	if encoded, err = proto.Marshal(&response); err != nil {
 		return fmt.Errorf("encode the response: %w", err)
@@ -103,10 +103,20 @@ func shortenRPCs(source string) string {
 
 var varintLoop = regexp.MustCompile(`(?s)(\t+)for shift := uint\(0\); ; shift \+= 7 \{\n.*?\n\t+([\w.]+) \|= ([\w.]+)\(b&0x7F\) << shift\n.*?break\n\t+\}\n\t+\}\n`)
 
+// decodedOften are the messages on the path of every task whose strings and bytes are copied.
+var decodedOften = []string{"Done", "Execute", "Put", "Result"}
+
+var copyingMethod = regexp.MustCompile(`(?ms)^func \(m \*(\w+)\) UnmarshalVT\(dAtA \[\]byte\) error \{\n.*?\n\}$`)
+
 // shortenVarints makes the decoders share the loop that reads a varint. That costs a call, so it is only for messages off the path of tasks.
 func shortenVarints(source string) string {
-	return varintLoop.ReplaceAllString(source,
-		"${1}if varint, err := readVarint(dAtA, &iNdEx); err != nil {\n${1}\treturn err\n${1}} else {\n${1}\t${2} |= ${3}(varint)\n${1}}\n")
+	return copyingMethod.ReplaceAllStringFunc(source, func(method string) string {
+		if slices.Contains(decodedOften, copyingMethod.FindStringSubmatch(method)[1]) {
+			return method
+		}
+		return varintLoop.ReplaceAllString(method,
+			"${1}if varint, err := readVarint(dAtA, &iNdEx); err != nil {\n${1}\treturn err\n${1}} else {\n${1}\t${2} |= ${3}(varint)\n${1}}\n")
+	})
 }
 
 var (

@@ -7414,19 +7414,10 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -7439,19 +7430,10 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -7471,38 +7453,20 @@ func (m *FunctionInfo) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Fingerprint")
 			}
 			m.Fingerprint = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Fingerprint |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Fingerprint |= uint64(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Signature")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -7545,19 +7509,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -7570,38 +7525,20 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ProtocolVersion")
 			}
 			m.ProtocolVersion = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.ProtocolVersion |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.ProtocolVersion |= uint32(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Build")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -7621,38 +7558,20 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Role")
 			}
 			m.Role = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Role |= Role(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Role |= Role(varint)
 			}
 		case 4:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Secret")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -7674,57 +7593,30 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
 			}
 		case 6:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Language")
 			}
 			m.Language = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Language |= Language(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Language |= Language(varint)
 			}
 		case 7:
 			if wireType != 2 {
 				return wireTypeError(wireType, "LanguageVersion")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -7744,19 +7636,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Program")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -7776,19 +7659,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -7808,19 +7682,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Functions")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -7842,38 +7707,20 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ResultCreditBytes")
 			}
 			m.ResultCreditBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.ResultCreditBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.ResultCreditBytes |= uint64(varint)
 			}
 		case 12:
 			if wireType != 0 {
 				return wireTypeError(wireType, "HasExecutable")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.HasExecutable = bool(v != 0)
 		case 13:
@@ -7881,19 +7728,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "WorkerArgs")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -7913,19 +7751,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "WorkingDir")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -7945,19 +7774,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "WorkerEnv")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -7977,36 +7797,18 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -8023,19 +7825,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
 					var stringLenmapvalue uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapvalue |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
 					}
 					intStringLenmapvalue := int(stringLenmapvalue)
 					if intStringLenmapvalue < 0 {
@@ -8072,19 +7865,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "WorkerId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8106,19 +7890,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "OwnsNode")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.OwnsNode = bool(v != 0)
 		case 18:
@@ -8126,19 +7901,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "WantsLogs")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.WantsLogs = bool(v != 0)
 		case 19:
@@ -8146,19 +7912,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ReadsFiles")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.ReadsFiles = bool(v != 0)
 		case 20:
@@ -8166,19 +7923,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Unpins")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Unpins = bool(v != 0)
 		case 21:
@@ -8186,19 +7934,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8220,19 +7959,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Address")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -8252,19 +7982,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "SendsExecutable")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.SendsExecutable = bool(v != 0)
 		case 24:
@@ -8272,19 +7993,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ExecutableHash")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8306,19 +8018,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "DriverNodeId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8340,19 +8043,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "DriverNodeAddress")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -8372,19 +8066,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ReplacesHome")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.ReplacesHome = bool(v != 0)
 		case 28:
@@ -8392,19 +8077,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Locates")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Locates = bool(v != 0)
 		case 29:
@@ -8412,19 +8088,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "LinkId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8446,38 +8113,20 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Epoch")
 			}
 			m.Epoch = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Epoch |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Epoch |= uint64(varint)
 			}
 		case 40:
 			if wireType != 2 {
 				return wireTypeError(wireType, "ClosedLinkIds")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8499,19 +8148,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "UsesPermits")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.UsesPermits = bool(v != 0)
 		case 42:
@@ -8519,19 +8159,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Priority")
 			}
 			var v int32
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
 			}
 			v = int32((uint32(v) >> 1) ^ uint32(((v&1)<<31)>>31))
 			m.Priority = v
@@ -8540,19 +8171,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NoDescriptors")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.NoDescriptors = bool(v != 0)
 		case 60:
@@ -8560,19 +8182,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Reconnects")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Reconnects = bool(v != 0)
 		case 61:
@@ -8580,19 +8193,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "MayMove")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.MayMove = bool(v != 0)
 		case 62:
@@ -8600,19 +8204,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Previous")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -8634,19 +8229,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ReportsStarts")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.ReportsStarts = bool(v != 0)
 		case 71:
@@ -8654,19 +8240,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "TimeOptions")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.TimeOptions = bool(v != 0)
 		case 72:
@@ -8674,19 +8251,10 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ForCalls")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.ForCalls = bool(v != 0)
 		case 77:
@@ -8694,38 +8262,20 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Connection")
 			}
 			m.Connection = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Connection |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Connection |= uint64(varint)
 			}
 		case 78:
 			if wireType != 0 {
 				return wireTypeError(wireType, "LacksExecutable")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.LacksExecutable = bool(v != 0)
 		case 79:
@@ -8733,57 +8283,30 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "DriverNodeEpoch")
 			}
 			m.DriverNodeEpoch = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.DriverNodeEpoch |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.DriverNodeEpoch |= uint64(varint)
 			}
 		case 80:
 			if wireType != 0 {
 				return wireTypeError(wireType, "DriverPid")
 			}
 			m.DriverPid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.DriverPid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.DriverPid |= int32(varint)
 			}
 		case 90:
 			if wireType != 0 {
 				return wireTypeError(wireType, "CleansUp")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.CleansUp = bool(v != 0)
 		default:
@@ -8814,19 +8337,10 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -8839,171 +8353,90 @@ func (m *Limits) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "FrameBytes")
 			}
 			m.FrameBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.FrameBytes |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.FrameBytes |= uint32(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "InlineBytes")
 			}
 			m.InlineBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.InlineBytes |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.InlineBytes |= uint32(varint)
 			}
 		case 3:
 			if wireType != 0 {
 				return wireTypeError(wireType, "NameBytes")
 			}
 			m.NameBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.NameBytes |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.NameBytes |= uint32(varint)
 			}
 		case 4:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Args")
 			}
 			m.Args = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Args |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Args |= uint32(varint)
 			}
 		case 5:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Returns")
 			}
 			m.Returns = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Returns |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Returns |= uint32(varint)
 			}
 		case 6:
 			if wireType != 0 {
 				return wireTypeError(wireType, "RefsPerValue")
 			}
 			m.RefsPerValue = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.RefsPerValue |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.RefsPerValue |= uint32(varint)
 			}
 		case 7:
 			if wireType != 0 {
 				return wireTypeError(wireType, "JobBytes")
 			}
 			m.JobBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.JobBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.JobBytes |= uint64(varint)
 			}
 		case 8:
 			if wireType != 0 {
 				return wireTypeError(wireType, "JobTasks")
 			}
 			m.JobTasks = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.JobTasks |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.JobTasks |= uint64(varint)
 			}
 		case 9:
 			if wireType != 0 {
 				return wireTypeError(wireType, "StoreBytes")
 			}
 			m.StoreBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.StoreBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.StoreBytes |= uint64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -9033,19 +8466,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -9058,19 +8482,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NodeId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9092,38 +8507,20 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "SessionId")
 			}
 			m.SessionId = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.SessionId |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.SessionId |= uint64(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "JobId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9145,19 +8542,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "IdRoot")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9179,19 +8567,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Build")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9211,19 +8590,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Limits")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9247,57 +8617,30 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "CreditBytes")
 			}
 			m.CreditBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.CreditBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.CreditBytes |= uint64(varint)
 			}
 		case 8:
 			if wireType != 0 {
 				return wireTypeError(wireType, "CreditCount")
 			}
 			m.CreditCount = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.CreditCount |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.CreditCount |= uint64(varint)
 			}
 		case 9:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9317,19 +8660,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Address")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9349,57 +8683,30 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NodePid")
 			}
 			m.NodePid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.NodePid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.NodePid |= int32(varint)
 			}
 		case 12:
 			if wireType != 0 {
 				return wireTypeError(wireType, "ItemCreditBytes")
 			}
 			m.ItemCreditBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.ItemCreditBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.ItemCreditBytes |= uint64(varint)
 			}
 		case 13:
 			if wireType != 2 {
 				return wireTypeError(wireType, "NetworkAddress")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9419,19 +8726,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ClusterId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9453,19 +8751,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Locates")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Locates = bool(v != 0)
 		case 16:
@@ -9473,19 +8762,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Fences")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Fences = bool(v != 0)
 		case 17:
@@ -9493,19 +8773,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "BundleSelectors")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.BundleSelectors = bool(v != 0)
 		case 18:
@@ -9513,19 +8784,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "SubmitNames")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.SubmitNames = bool(v != 0)
 		case 19:
@@ -9533,19 +8795,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Priorities")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Priorities = bool(v != 0)
 		case 20:
@@ -9553,38 +8806,20 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Epoch")
 			}
 			m.Epoch = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Epoch |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Epoch |= uint64(varint)
 			}
 		case 21:
 			if wireType != 0 {
 				return wireTypeError(wireType, "CollectsItems")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.CollectsItems = bool(v != 0)
 		case 50:
@@ -9592,19 +8827,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Portable")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Portable = bool(v != 0)
 		case 60:
@@ -9612,19 +8838,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Adopts")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Adopts = bool(v != 0)
 		case 70:
@@ -9632,19 +8849,10 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "TimeOptions")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.TimeOptions = bool(v != 0)
 		case 75:
@@ -9652,38 +8860,20 @@ func (m *Welcome) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Connection")
 			}
 			m.Connection = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Connection |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Connection |= uint64(varint)
 			}
 		case 90:
 			if wireType != 0 {
 				return wireTypeError(wireType, "RetryBackoff")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.RetryBackoff = bool(v != 0)
 		default:
@@ -9714,19 +8904,10 @@ func (m *Refused) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -9739,19 +8920,10 @@ func (m *Refused) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Error")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9798,19 +8970,10 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -9823,19 +8986,10 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -9855,19 +9009,10 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Error")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -9891,19 +9036,10 @@ func (m *Goodbye) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ExitStatusUnknown")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.ExitStatusUnknown = bool(v != 0)
 		default:
@@ -9934,19 +9070,10 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -9959,38 +9086,20 @@ func (m *CallSite) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Id")
 			}
 			m.Id = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Id |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Id |= uint32(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Location")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10033,19 +9142,10 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -10058,38 +9158,20 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Sequence")
 			}
 			m.Sequence = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Sequence |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Sequence |= uint64(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "TaskId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10111,38 +9193,20 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Template")
 			}
 			m.Template = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Template |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Template |= uint32(varint)
 			}
 		case 4:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Args")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10164,19 +9228,10 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "RefArgs")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10198,19 +9253,10 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10232,38 +9278,20 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "TimeoutNs")
 			}
 			m.TimeoutNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.TimeoutNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.TimeoutNs |= int64(varint)
 			}
 		case 8:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Traceparent")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10283,19 +9311,10 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Tracestate")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10315,57 +9334,30 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "CallSite")
 			}
 			m.CallSite = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.CallSite |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.CallSite |= uint32(varint)
 			}
 		case 11:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Parent")
 			}
 			m.Parent = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Parent |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Parent |= uint64(varint)
 			}
 		case 12:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Keywords")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10385,57 +9377,30 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
 			}
 		case 14:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Spared")
 			}
 			m.Spared = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Spared |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Spared |= uint32(varint)
 			}
 		case 15:
 			if wireType != 0 {
 				return wireTypeError(wireType, "OutlivesDriver")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.OutlivesDriver = bool(v != 0)
 		case 20:
@@ -10453,19 +9418,10 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10485,19 +9441,10 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Baggage")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -10517,38 +9464,20 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "CallAttempt")
 			}
 			m.CallAttempt = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.CallAttempt |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.CallAttempt |= uint32(varint)
 			}
 		case 41:
 			if wireType != 0 {
 				return wireTypeError(wireType, "CallerRetries")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.CallerRetries = bool(v != 0)
 		case 42:
@@ -10556,19 +9485,10 @@ func (m *Submit) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Attempts")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10615,19 +9535,10 @@ func (m *TaskAttempts) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -10640,95 +9551,50 @@ func (m *TaskAttempts) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Sequence")
 			}
 			m.Sequence = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Sequence |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Sequence |= uint64(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Attempt")
 			}
 			m.Attempt = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Attempt |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Attempt |= uint32(varint)
 			}
 		case 3:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Retries")
 			}
 			m.Retries = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Retries |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Retries |= int32(varint)
 			}
 		case 4:
 			if wireType != 0 {
 				return wireTypeError(wireType, "SharedCrashes")
 			}
 			m.SharedCrashes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.SharedCrashes |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.SharedCrashes |= int32(varint)
 			}
 		case 5:
 			if wireType != 0 {
 				return wireTypeError(wireType, "OomKills")
 			}
 			m.OomKills = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.OomKills |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.OomKills |= int32(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -10893,19 +9759,10 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -10918,19 +9775,10 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -10952,19 +9800,10 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Pin")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Pin = bool(v != 0)
 		case 80:
@@ -10972,19 +9811,10 @@ func (m *Hold) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Reads")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Reads = bool(v != 0)
 		default:
@@ -11015,19 +9845,10 @@ func (m *Release) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -11040,19 +9861,10 @@ func (m *Release) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11097,19 +9909,10 @@ func (m *Get) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -11122,19 +9925,10 @@ func (m *Get) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11156,19 +9950,10 @@ func (m *Get) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ReadyOnly")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.ReadyOnly = bool(v != 0)
 		default:
@@ -11199,19 +9984,10 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -11224,19 +10000,10 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11258,19 +10025,10 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Force")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Force = bool(v != 0)
 		case 3:
@@ -11278,19 +10036,10 @@ func (m *Cancel) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Recursive")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Recursive = bool(v != 0)
 		default:
@@ -11321,19 +10070,10 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -11346,19 +10086,10 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11380,19 +10111,10 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NoRestart")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.NoRestart = bool(v != 0)
 		case 3:
@@ -11400,19 +10122,10 @@ func (m *KillActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "FromHandle")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.FromHandle = bool(v != 0)
 		default:
@@ -11443,19 +10156,10 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -11468,95 +10172,50 @@ func (m *Credit) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Acked")
 			}
 			m.Acked = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Acked |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Acked |= uint64(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Bytes")
 			}
 			m.Bytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Bytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Bytes |= uint64(varint)
 			}
 		case 3:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Count")
 			}
 			m.Count = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Count |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Count |= uint64(varint)
 			}
 		case 4:
 			if wireType != 0 {
 				return wireTypeError(wireType, "ItemBytes")
 			}
 			m.ItemBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.ItemBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.ItemBytes |= uint64(varint)
 			}
 		case 5:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Overflowing")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Overflowing = bool(v != 0)
 		default:
@@ -11587,19 +10246,10 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -11612,57 +10262,30 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Template")
 			}
 			m.Template = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Template |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Template |= uint32(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Tasks")
 			}
 			m.Tasks = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Tasks |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Tasks |= uint32(varint)
 			}
 		case 3:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Asks")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Asks = bool(v != 0)
 		case 4:
@@ -11670,38 +10293,20 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Draining")
 			}
 			m.Draining = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Draining |= Draining(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Draining |= Draining(varint)
 			}
 		case 5:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Refusal")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -11725,38 +10330,20 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Concurrent")
 			}
 			m.Concurrent = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Concurrent |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Concurrent |= uint32(varint)
 			}
 		case 7:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Overdue")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Overdue = bool(v != 0)
 		case 8:
@@ -11764,19 +10351,10 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Recall")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Recall = bool(v != 0)
 		case 9:
@@ -11784,19 +10362,10 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "UseOwnBundles")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.UseOwnBundles = bool(v != 0)
 		case 10:
@@ -11804,95 +10373,50 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "AskedNs")
 			}
 			m.AskedNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.AskedNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.AskedNs |= int64(varint)
 			}
 		case 11:
 			if wireType != 0 {
 				return wireTypeError(wireType, "RoundTripNs")
 			}
 			m.RoundTripNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.RoundTripNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.RoundTripNs |= int64(varint)
 			}
 		case 12:
 			if wireType != 0 {
 				return wireTypeError(wireType, "StandbyLimit")
 			}
 			m.StandbyLimit = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.StandbyLimit |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.StandbyLimit |= uint32(varint)
 			}
 		case 13:
 			if wireType != 0 {
 				return wireTypeError(wireType, "StandbyWaitNs")
 			}
 			m.StandbyWaitNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.StandbyWaitNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.StandbyWaitNs |= int64(varint)
 			}
 		case 14:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Ahead")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -11912,38 +10436,20 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "DrainRound")
 			}
 			m.DrainRound = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.DrainRound |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.DrainRound |= uint32(varint)
 			}
 		case 16:
 			if wireType != 0 {
 				return wireTypeError(wireType, "AnyBundle")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.AnyBundle = bool(v != 0)
 		default:
@@ -11974,19 +10480,10 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -11999,38 +10496,20 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Op")
 			}
 			m.Op = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Op |= Location_Op(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Op |= Location_Op(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12052,57 +10531,30 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Stamp")
 			}
 			m.Stamp = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Stamp |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Stamp |= uint32(varint)
 			}
 		case 4:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Number")
 			}
 			m.Number = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Number |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Number |= uint64(varint)
 			}
 		case 5:
 			if wireType != 2 {
 				return wireTypeError(wireType, "NodeId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12124,19 +10576,10 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Address")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -12156,19 +10599,10 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Avoid")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12190,19 +10624,10 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Receiving")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Receiving = bool(v != 0)
 		case 9:
@@ -12210,19 +10635,10 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12479,19 +10895,10 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -12504,57 +10911,30 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Kind")
 			}
 			m.Kind = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Kind |= Notice_Kind(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Kind |= Notice_Kind(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Source")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -12574,19 +10954,10 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Lines")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -12606,38 +10977,20 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Drain")
 			}
 			m.Drain = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Drain |= Notice_Drain(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Drain |= Notice_Drain(varint)
 			}
 		case 61:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Alias")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12659,19 +11012,10 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "DriverExited")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.DriverExited = bool(v != 0)
 		case 80:
@@ -12679,19 +11023,10 @@ func (m *Notice) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Owner")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12738,19 +11073,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -12763,38 +11089,20 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Id")
 			}
 			m.Id = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Id |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Id |= uint64(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "GetActor")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12823,19 +11131,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "KeyValue")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12864,19 +11163,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Resources")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12905,19 +11195,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Explain")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12946,19 +11227,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "State")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -12987,19 +11259,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "CreatePlacementGroup")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13028,19 +11291,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "RemovePlacementGroup")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13069,19 +11323,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ListPlacementGroups")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13110,19 +11355,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ListNamedActors")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13151,19 +11387,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ServedModule")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13192,19 +11419,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "StartPermit")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13233,19 +11451,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "OfferCode")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13274,19 +11483,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Reborrow")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13315,19 +11515,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "CopyBlock")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13356,19 +11547,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "BlockData")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13390,19 +11572,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Adopt")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13423,19 +11596,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Leave")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			b := bool(v != 0)
 			m.Kind = &Query_Leave{Leave: b}
@@ -13444,19 +11608,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "LocateActor")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13477,19 +11632,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "RenewHolds")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13518,19 +11664,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "LinkClosed")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13551,19 +11688,10 @@ func (m *Query) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ReattachActor")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13607,19 +11735,10 @@ func (m *RenewHolds) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -13632,19 +11751,10 @@ func (m *RenewHolds) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13672,19 +11782,10 @@ func (m *RenewHolds) UnmarshalVT(dAtA []byte) error {
 				m.Stamps = append(m.Stamps, v)
 			} else if wireType == 2 {
 				var packedLen int
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					packedLen |= int(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					packedLen |= int(varint)
 				}
 				if packedLen < 0 {
 					return protohelpers.ErrInvalidLength
@@ -13741,19 +11842,10 @@ func (m *ObjectsAt) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -13766,19 +11858,10 @@ func (m *ObjectsAt) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Node")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13802,19 +11885,10 @@ func (m *ObjectsAt) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13859,19 +11933,10 @@ func (m *Reborrow) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -13884,19 +11949,10 @@ func (m *Reborrow) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13918,19 +11974,10 @@ func (m *Reborrow) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Path")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -13975,19 +12022,10 @@ func (m *ActorLocation) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -14000,38 +12038,20 @@ func (m *ActorLocation) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "State")
 			}
 			m.State = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.State |= ActorLocation_State(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.State |= ActorLocation_State(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14053,57 +12073,30 @@ func (m *ActorLocation) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
 			}
 		case 4:
 			if wireType != 0 {
 				return wireTypeError(wireType, "CallRetries")
 			}
 			m.CallRetries = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.CallRetries |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.CallRetries |= int32(varint)
 			}
 		case 5:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14123,19 +12116,10 @@ func (m *ActorLocation) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Next")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14180,19 +12164,10 @@ func (m *PeerAddress) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -14205,19 +12180,10 @@ func (m *PeerAddress) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NodeId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14239,19 +12205,10 @@ func (m *PeerAddress) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Address")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14271,19 +12228,10 @@ func (m *PeerAddress) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Epoch")
 			}
 			m.Epoch = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Epoch |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Epoch |= uint64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -14313,19 +12261,10 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -14338,19 +12277,10 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Schema")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14370,19 +12300,10 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Contract")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14402,19 +12323,10 @@ func (m *ServedModule) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "File")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14457,19 +12369,10 @@ func (m *OfferCode) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -14482,19 +12385,10 @@ func (m *OfferCode) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Path")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14514,19 +12408,10 @@ func (m *OfferCode) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Directory")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Directory = bool(v != 0)
 		default:
@@ -14557,19 +12442,10 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -14582,19 +12458,10 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Method")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14614,19 +12481,10 @@ func (m *StateCall) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Request")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14671,19 +12529,10 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -14696,19 +12545,10 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "PlacementGroupId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14730,19 +12570,10 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Bundles")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14764,38 +12595,20 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Strategy")
 			}
 			m.Strategy = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Strategy |= PlacementGroupStrategy(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Strategy |= PlacementGroupStrategy(varint)
 			}
 		case 4:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -14815,19 +12628,10 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Detached")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Detached = bool(v != 0)
 		case 6:
@@ -14835,19 +12639,10 @@ func (m *CreatePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "WaitNs")
 			}
 			m.WaitNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.WaitNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.WaitNs |= int64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -14877,19 +12672,10 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -14902,19 +12688,10 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Resources")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -14934,36 +12711,18 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -14979,19 +12738,10 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 					mapkey = string(dAtA[iNdEx:postStringIndexmapkey])
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						mapvalue |= int64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						mapvalue |= int64(varint)
 					}
 				} else {
 					iNdEx = entryPreIndex
@@ -15015,19 +12765,10 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "LabelSelector")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15047,36 +12788,18 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -15093,19 +12816,10 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
 					var stringLenmapvalue uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapvalue |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
 					}
 					intStringLenmapvalue := int(stringLenmapvalue)
 					if intStringLenmapvalue < 0 {
@@ -15142,19 +12856,10 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NodeResources")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15174,36 +12879,18 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -15219,19 +12906,10 @@ func (m *Bundle) UnmarshalVT(dAtA []byte) error {
 					mapkey = string(dAtA[iNdEx:postStringIndexmapkey])
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						mapvalue |= int64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						mapvalue |= int64(varint)
 					}
 				} else {
 					iNdEx = entryPreIndex
@@ -15278,19 +12956,10 @@ func (m *RemovePlacementGroup) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -15303,19 +12972,10 @@ func (m *RemovePlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "PlacementGroupId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15360,19 +13020,10 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -15385,19 +13036,10 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "PlacementGroupId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15419,19 +13061,10 @@ func (m *ListPlacementGroups) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -15474,19 +13107,10 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -15499,19 +13123,10 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "PlacementGroupId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15533,19 +13148,10 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -15565,57 +13171,30 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Strategy")
 			}
 			m.Strategy = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Strategy |= PlacementGroupStrategy(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Strategy |= PlacementGroupStrategy(varint)
 			}
 		case 4:
 			if wireType != 0 {
 				return wireTypeError(wireType, "State")
 			}
 			m.State = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.State |= PlacementGroupInfo_State(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.State |= PlacementGroupInfo_State(varint)
 			}
 		case 5:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Bundles")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15637,19 +13216,10 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "BundleNodes")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -15669,19 +13239,10 @@ func (m *PlacementGroupInfo) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -15724,19 +13285,10 @@ func (m *ListNamedActors) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -15749,19 +13301,10 @@ func (m *ListNamedActors) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "AllNamespaces")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.AllNamespaces = bool(v != 0)
 		default:
@@ -15792,19 +13335,10 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -15817,19 +13351,10 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -15849,19 +13374,10 @@ func (m *NamedActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -15904,19 +13420,10 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -15929,19 +13436,10 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -15961,19 +13459,10 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -15993,19 +13482,10 @@ func (m *GetActor) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16050,19 +13530,10 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -16075,38 +13546,20 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Op")
 			}
 			m.Op = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Op |= KeyValue_Op(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Op |= KeyValue_Op(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -16126,19 +13579,10 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Key")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -16158,19 +13602,10 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16192,19 +13627,10 @@ func (m *KeyValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -16234,19 +13660,10 @@ func (m *ResourcesQuery) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -16282,19 +13699,10 @@ func (m *StartPermit) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -16330,19 +13738,10 @@ func (m *ExplainTask) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -16355,19 +13754,10 @@ func (m *ExplainTask) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16412,19 +13802,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -16437,38 +13818,20 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Id")
 			}
 			m.Id = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Id |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Id |= uint64(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Error")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16492,19 +13855,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Actor")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16528,19 +13882,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Entries")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16562,19 +13907,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Total")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16594,36 +13930,18 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -16639,19 +13957,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 					mapkey = string(dAtA[iNdEx:postStringIndexmapkey])
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						mapvalue |= int64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						mapvalue |= int64(varint)
 					}
 				} else {
 					iNdEx = entryPreIndex
@@ -16675,19 +13984,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Available")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16707,36 +14007,18 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -16752,19 +14034,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 					mapkey = string(dAtA[iNdEx:postStringIndexmapkey])
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						mapvalue |= int64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						mapvalue |= int64(varint)
 					}
 				} else {
 					iNdEx = entryPreIndex
@@ -16788,19 +14061,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Text")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -16820,19 +14084,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "State")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16854,19 +14109,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "PlacementGroups")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16888,19 +14134,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NamedActors")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16922,38 +14159,20 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "PermitNs")
 			}
 			m.PermitNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.PermitNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.PermitNs |= int64(varint)
 			}
 		case 12:
 			if wireType != 2 {
 				return wireTypeError(wireType, "NodeLabels")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -16973,36 +14192,18 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -17019,19 +14220,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
 					var stringLenmapvalue uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapvalue |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
 					}
 					intStringLenmapvalue := int(stringLenmapvalue)
 					if intStringLenmapvalue < 0 {
@@ -17068,19 +14260,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17102,19 +14285,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "BlockData")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17136,19 +14310,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Location")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17172,19 +14337,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "PendingObjectIds")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17206,19 +14362,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Elsewhere")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17240,19 +14387,10 @@ func (m *Reply) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "HoldsRenewed")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.HoldsRenewed = bool(v != 0)
 		default:
@@ -17283,19 +14421,10 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -17308,19 +14437,10 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17342,19 +14462,10 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Class")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -17374,19 +14485,10 @@ func (m *ActorFound) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Template")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17433,19 +14535,10 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -17458,19 +14551,10 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Key")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -17490,19 +14574,10 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17524,19 +14599,10 @@ func (m *KeyValueEntry) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Version")
 			}
 			m.Version = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Version |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Version |= uint64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -17566,19 +14632,10 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -17591,57 +14648,30 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Segment")
 			}
 			m.Segment = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Segment |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Segment |= uint32(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Size")
 			}
 			m.Size = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Size |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Size |= uint64(varint)
 			}
 		case 3:
 			if wireType != 0 {
 				return wireTypeError(wireType, "File")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.File = bool(v != 0)
 		case 4:
@@ -17649,19 +14679,10 @@ func (m *Segment) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NodeFd")
 			}
 			m.NodeFd = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.NodeFd |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.NodeFd |= uint32(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -17691,19 +14712,10 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -17716,95 +14728,50 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Id")
 			}
 			m.Id = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Id |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Id |= uint64(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Bytes")
 			}
 			m.Bytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Bytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Bytes |= uint64(varint)
 			}
 		case 3:
 			if wireType != 0 {
 				return wireTypeError(wireType, "CallSite")
 			}
 			m.CallSite = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.CallSite |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.CallSite |= uint32(varint)
 			}
 		case 4:
 			if wireType != 0 {
 				return wireTypeError(wireType, "TimeoutNs")
 			}
 			m.TimeoutNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.TimeoutNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.TimeoutNs |= int64(varint)
 			}
 		case 5:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Withdraw")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Withdraw = bool(v != 0)
 		case 6:
@@ -17812,19 +14779,10 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ByNode")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.ByNode = bool(v != 0)
 		case 7:
@@ -17832,19 +14790,10 @@ func (m *GrantRequest) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "TakesFile")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.TakesFile = bool(v != 0)
 		default:
@@ -17875,19 +14824,10 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -17900,76 +14840,40 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Id")
 			}
 			m.Id = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Id |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Id |= uint64(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Bytes")
 			}
 			m.Bytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Bytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Bytes |= uint64(varint)
 			}
 		case 3:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Segment")
 			}
 			m.Segment = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Segment |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Segment |= uint32(varint)
 			}
 		case 4:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Error")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -17993,38 +14897,20 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NodeFd")
 			}
 			m.NodeFd = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.NodeFd |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.NodeFd |= uint32(varint)
 			}
 		case 6:
 			if wireType != 0 {
 				return wireTypeError(wireType, "File")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.File = bool(v != 0)
 		default:
@@ -18055,19 +14941,10 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -18080,19 +14957,10 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Blocks")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18114,19 +14982,10 @@ func (m *Freed) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "GiveBack")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.GiveBack = bool(v != 0)
 		default:
@@ -18157,19 +15016,10 @@ func (m *Unpin) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -18182,19 +15032,10 @@ func (m *Unpin) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -18239,19 +15080,10 @@ func (m *SegmentGone) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -18264,19 +15096,10 @@ func (m *SegmentGone) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Segment")
 			}
 			m.Segment = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Segment |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Segment |= uint32(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -18306,19 +15129,10 @@ func (m *Collect) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -18331,19 +15145,10 @@ func (m *Collect) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "HeldBytes")
 			}
 			m.HeldBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.HeldBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.HeldBytes |= uint64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -19154,19 +15959,10 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -19179,19 +15975,10 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19213,19 +16000,10 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19247,19 +16025,10 @@ func (m *Checkpoint) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19533,19 +16302,10 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -19558,57 +16318,30 @@ func (m *Yield) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Handle")
 			}
 			m.Handle = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Handle |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Handle |= uint64(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Index")
 			}
 			m.Index = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Index |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Index |= uint32(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19653,19 +16386,10 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -19678,19 +16402,10 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19712,38 +16427,20 @@ func (m *Consumed) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Items")
 			}
 			m.Items = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Items |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Items |= uint64(varint)
 			}
 		case 3:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Handle")
 			}
 			m.Handle = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Handle |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Handle |= uint64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -19773,19 +16470,10 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -19798,53 +16486,26 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Handle")
 			}
 			m.Handle = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Handle |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Handle |= uint64(varint)
 			}
 		case 2:
 			if wireType == 0 {
 				var v uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					v |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					v |= uint64(varint)
 				}
 				m.Returned = append(m.Returned, v)
 			} else if wireType == 2 {
 				var packedLen int
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					packedLen |= int(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					packedLen |= int(varint)
 				}
 				if packedLen < 0 {
 					return protohelpers.ErrInvalidLength
@@ -19869,19 +16530,10 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 				}
 				for iNdEx < postIndex {
 					var v uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						v |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						v |= uint64(varint)
 					}
 					m.Returned = append(m.Returned, v)
 				}
@@ -19893,19 +16545,10 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Awaited")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19927,19 +16570,10 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Asked")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -19963,19 +16597,10 @@ func (m *Blocked) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Room")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Room = bool(v != 0)
 		default:
@@ -20006,19 +16631,10 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -20031,19 +16647,10 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectIds")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -20065,19 +16672,10 @@ func (m *Awaited) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Need")
 			}
 			m.Need = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Need |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Need |= uint32(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -20107,19 +16705,10 @@ func (m *Unblocked) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -20132,38 +16721,20 @@ func (m *Unblocked) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Handle")
 			}
 			m.Handle = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Handle |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Handle |= uint64(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Started")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Started = bool(v != 0)
 		default:
@@ -20194,19 +16765,10 @@ func (m *Revoke) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -20219,19 +16781,10 @@ func (m *Revoke) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Lane")
 			}
 			m.Lane = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Lane |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Lane |= uint32(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -20261,19 +16814,10 @@ func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -20286,53 +16830,26 @@ func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Lane")
 			}
 			m.Lane = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Lane |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Lane |= uint32(varint)
 			}
 		case 2:
 			if wireType == 0 {
 				var v uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					v |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					v |= uint64(varint)
 				}
 				m.Returned = append(m.Returned, v)
 			} else if wireType == 2 {
 				var packedLen int
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					packedLen |= int(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					packedLen |= int(varint)
 				}
 				if packedLen < 0 {
 					return protohelpers.ErrInvalidLength
@@ -20357,19 +16874,10 @@ func (m *Revoked) UnmarshalVT(dAtA []byte) error {
 				}
 				for iNdEx < postIndex {
 					var v uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						v |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						v |= uint64(varint)
 					}
 					m.Returned = append(m.Returned, v)
 				}
@@ -20404,19 +16912,10 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -20429,38 +16928,20 @@ func (m *CancelTask) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Handle")
 			}
 			m.Handle = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Handle |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Handle |= uint64(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -20503,19 +16984,10 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -20528,19 +17000,10 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -20562,38 +17025,20 @@ func (m *ActorGone) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Incarnation")
 			}
 			m.Incarnation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Incarnation |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Incarnation |= uint32(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Death")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -20640,19 +17085,10 @@ func (m *Exit) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -20665,19 +17101,10 @@ func (m *Exit) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Reason")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {

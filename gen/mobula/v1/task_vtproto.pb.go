@@ -1373,19 +1373,10 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -1398,19 +1389,10 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NodeId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1432,19 +1414,10 @@ func (m *SchedulingStrategy_NodeAffinity) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Soft")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Soft = bool(v != 0)
 		default:
@@ -1475,19 +1448,10 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -1500,19 +1464,10 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "PlacementGroupId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1534,38 +1489,20 @@ func (m *SchedulingStrategy_PlacementGroup) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "BundleIndex")
 			}
 			m.BundleIndex = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.BundleIndex |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.BundleIndex |= int32(varint)
 			}
 		case 3:
 			if wireType != 0 {
 				return wireTypeError(wireType, "CaptureChildTasks")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.CaptureChildTasks = bool(v != 0)
 		default:
@@ -1596,19 +1533,10 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -1621,19 +1549,10 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Hard")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1653,36 +1572,18 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -1699,19 +1600,10 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
 					var stringLenmapvalue uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapvalue |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
 					}
 					intStringLenmapvalue := int(stringLenmapvalue)
 					if intStringLenmapvalue < 0 {
@@ -1748,19 +1640,10 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Soft")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1780,36 +1663,18 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -1826,19 +1691,10 @@ func (m *SchedulingStrategy_NodeLabels) UnmarshalVT(dAtA []byte) error {
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
 					var stringLenmapvalue uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapvalue |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
 					}
 					intStringLenmapvalue := int(stringLenmapvalue)
 					if intStringLenmapvalue < 0 {
@@ -1898,19 +1754,10 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -1923,19 +1770,10 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Spread")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			b := bool(v != 0)
 			m.Kind = &SchedulingStrategy_Spread{Spread: b}
@@ -1944,19 +1782,10 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NodeAffinity")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1985,19 +1814,10 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "PlacementGroup")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -2026,19 +1846,10 @@ func (m *SchedulingStrategy) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NodeLabels")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -2090,19 +1901,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -2115,19 +1917,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NumCpus")
 			}
 			var v int64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int64(varint)
 			}
 			m.NumCpus = &v
 		case 2:
@@ -2135,19 +1928,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NumGpus")
 			}
 			var v int64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int64(varint)
 			}
 			m.NumGpus = &v
 		case 3:
@@ -2155,19 +1939,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Memory")
 			}
 			var v int64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int64(varint)
 			}
 			m.Memory = &v
 		case 4:
@@ -2175,19 +1950,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Resources")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -2207,36 +1973,18 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -2252,19 +2000,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 					mapkey = string(dAtA[iNdEx:postStringIndexmapkey])
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						mapvalue |= int64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						mapvalue |= int64(varint)
 					}
 				} else {
 					iNdEx = entryPreIndex
@@ -2288,19 +2027,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "AcceleratorType")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -2320,19 +2050,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "LabelSelector")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -2352,36 +2073,18 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -2398,19 +2101,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
 					var stringLenmapvalue uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapvalue |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
 					}
 					intStringLenmapvalue := int(stringLenmapvalue)
 					if intStringLenmapvalue < 0 {
@@ -2447,19 +2141,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "FallbackStrategy")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -2479,19 +2164,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "SchedulingStrategy")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -2515,19 +2191,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NumReturns")
 			}
 			var v int32
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
 			}
 			m.NumReturns = &v
 		case 10:
@@ -2535,19 +2202,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Streaming")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Streaming = bool(v != 0)
 		case 11:
@@ -2555,38 +2213,20 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "GeneratorBackpressure")
 			}
 			m.GeneratorBackpressure = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.GeneratorBackpressure |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.GeneratorBackpressure |= int32(varint)
 			}
 		case 12:
 			if wireType != 0 {
 				return wireTypeError(wireType, "MaxRetries")
 			}
 			var v int32
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
 			}
 			m.MaxRetries = &v
 		case 13:
@@ -2594,19 +2234,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "RetryExceptions")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.RetryExceptions = bool(v != 0)
 		case 14:
@@ -2614,19 +2245,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "RetryExceptionNames")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -2646,38 +2268,20 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "MaxCalls")
 			}
 			m.MaxCalls = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.MaxCalls |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.MaxCalls |= int32(varint)
 			}
 		case 16:
 			if wireType != 0 {
 				return wireTypeError(wireType, "MaxRestarts")
 			}
 			var v int32
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
 			}
 			m.MaxRestarts = &v
 		case 17:
@@ -2685,19 +2289,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "MaxTaskRetries")
 			}
 			var v int32
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
 			}
 			m.MaxTaskRetries = &v
 		case 18:
@@ -2705,19 +2300,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "MaxPendingCalls")
 			}
 			var v int32
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
 			}
 			m.MaxPendingCalls = &v
 		case 19:
@@ -2725,38 +2311,20 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "MaxConcurrency")
 			}
 			m.MaxConcurrency = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.MaxConcurrency |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.MaxConcurrency |= int32(varint)
 			}
 		case 20:
 			if wireType != 2 {
 				return wireTypeError(wireType, "ConcurrencyGroups")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -2776,36 +2344,18 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -2821,19 +2371,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 					mapkey = string(dAtA[iNdEx:postStringIndexmapkey])
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						mapvalue |= int32(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						mapvalue |= int32(varint)
 					}
 				} else {
 					iNdEx = entryPreIndex
@@ -2857,19 +2398,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ConcurrencyGroup")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -2889,19 +2421,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "AllowOutOfOrderExecution")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.AllowOutOfOrderExecution = bool(v != 0)
 		case 23:
@@ -2909,38 +2432,20 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Lifetime")
 			}
 			m.Lifetime = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Lifetime |= Lifetime(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Lifetime |= Lifetime(varint)
 			}
 		case 24:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -2960,19 +2465,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Namespace")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -2992,19 +2488,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "GetIfExists")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.GetIfExists = bool(v != 0)
 		case 27:
@@ -3012,19 +2499,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Env")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -3044,36 +2522,18 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -3090,19 +2550,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
 					var stringLenmapvalue uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapvalue |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
 					}
 					intStringLenmapvalue := int(stringLenmapvalue)
 					if intStringLenmapvalue < 0 {
@@ -3139,19 +2590,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "RuntimeEnv")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -3171,38 +2613,20 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Isolation")
 			}
 			m.Isolation = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Isolation |= Isolation(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Isolation |= Isolation(varint)
 			}
 		case 30:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Labels")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -3222,36 +2646,18 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 			for iNdEx < postIndex {
 				entryPreIndex := iNdEx
 				var wire uint64
-				for shift := uint(0); ; shift += 7 {
-					if shift >= 64 {
-						return protohelpers.ErrIntOverflow
-					}
-					if iNdEx >= l {
-						return io.ErrUnexpectedEOF
-					}
-					b := dAtA[iNdEx]
-					iNdEx++
-					wire |= uint64(b&0x7F) << shift
-					if b < 0x80 {
-						break
-					}
+				if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+					return err
+				} else {
+					wire |= uint64(varint)
 				}
 				fieldNum := int32(wire >> 3)
 				if fieldNum == 1 {
 					var stringLenmapkey uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapkey |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapkey |= uint64(varint)
 					}
 					intStringLenmapkey := int(stringLenmapkey)
 					if intStringLenmapkey < 0 {
@@ -3268,19 +2674,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 					iNdEx = postStringIndexmapkey
 				} else if fieldNum == 2 {
 					var stringLenmapvalue uint64
-					for shift := uint(0); ; shift += 7 {
-						if shift >= 64 {
-							return protohelpers.ErrIntOverflow
-						}
-						if iNdEx >= l {
-							return io.ErrUnexpectedEOF
-						}
-						b := dAtA[iNdEx]
-						iNdEx++
-						stringLenmapvalue |= uint64(b&0x7F) << shift
-						if b < 0x80 {
-							break
-						}
+					if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+						return err
+					} else {
+						stringLenmapvalue |= uint64(varint)
 					}
 					intStringLenmapvalue := int(stringLenmapvalue)
 					if intStringLenmapvalue < 0 {
@@ -3317,19 +2714,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "NoTaskEvents")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.NoTaskEvents = bool(v != 0)
 		case 32:
@@ -3337,19 +2725,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "TensorTransport")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.TensorTransport = bool(v != 0)
 		case 33:
@@ -3357,38 +2736,20 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectStoreMemory")
 			}
 			m.ObjectStoreMemory = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.ObjectStoreMemory |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.ObjectStoreMemory |= int64(varint)
 			}
 		case 34:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Priority")
 			}
 			var v int32
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int32(varint)
 			}
 			v = int32((uint32(v) >> 1) ^ uint32(((v&1)<<31)>>31))
 			m.Priority = &v
@@ -3397,38 +2758,20 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "TimeLimitNs")
 			}
 			m.TimeLimitNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.TimeLimitNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.TimeLimitNs |= int64(varint)
 			}
 		case 36:
 			if wireType != 0 {
 				return wireTypeError(wireType, "RetryDelayNs")
 			}
 			var v int64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int64(varint)
 			}
 			m.RetryDelayNs = &v
 		case 37:
@@ -3436,19 +2779,10 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "RetryDelayMaxNs")
 			}
 			m.RetryDelayMaxNs = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.RetryDelayMaxNs |= int64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.RetryDelayMaxNs |= int64(varint)
 			}
 		default:
 			iNdEx = preIndex
@@ -3478,19 +2812,10 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -3503,57 +2828,30 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Id")
 			}
 			m.Id = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Id |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Id |= uint32(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Kind")
 			}
 			m.Kind = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Kind |= TemplateKind(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Kind |= TemplateKind(varint)
 			}
 		case 3:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Name")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -3573,76 +2871,40 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Language")
 			}
 			m.Language = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Language |= Language(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Language |= Language(varint)
 			}
 		case 5:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Fingerprint")
 			}
 			m.Fingerprint = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Fingerprint |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Fingerprint |= uint64(varint)
 			}
 		case 6:
 			if wireType != 0 {
 				return wireTypeError(wireType, "NumReturns")
 			}
 			m.NumReturns = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.NumReturns |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.NumReturns |= uint32(varint)
 			}
 		case 7:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Options")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -3666,19 +2928,10 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Class")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -3698,19 +2951,10 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Definition")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -3732,19 +2976,10 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Portable")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Portable = bool(v != 0)
 		case 11:
@@ -3752,19 +2987,10 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Description")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -3786,19 +3012,10 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Executable")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -3818,19 +3035,10 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Contract")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -3850,19 +3058,10 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Imports")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -3882,19 +3081,10 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "OnlyListedImports")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.OnlyListedImports = bool(v != 0)
 		case 30:
@@ -3902,19 +3092,10 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "CodeDigest")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -3934,19 +3115,10 @@ func (m *Template) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "CollectsItems")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.CollectsItems = bool(v != 0)
 		default:
@@ -3977,19 +3149,10 @@ func (m *RefArg) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -4002,38 +3165,20 @@ func (m *RefArg) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Position")
 			}
 			m.Position = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Position |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Position |= uint32(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -4055,19 +3200,10 @@ func (m *RefArg) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Checkpoint")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Checkpoint = bool(v != 0)
 		default:
@@ -4098,19 +3234,10 @@ func (m *ResolvedArg) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -4123,38 +3250,20 @@ func (m *ResolvedArg) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Position")
 			}
 			m.Position = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Position |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Position |= uint32(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Value")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -4176,19 +3285,10 @@ func (m *ResolvedArg) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength

@@ -639,19 +639,10 @@ func (m *Block) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -664,76 +655,40 @@ func (m *Block) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Segment")
 			}
 			m.Segment = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Segment |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Segment |= uint32(varint)
 			}
 		case 2:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Offset")
 			}
 			m.Offset = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Offset |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Offset |= uint64(varint)
 			}
 		case 3:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Size")
 			}
 			m.Size = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Size |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Size |= uint64(varint)
 			}
 		case 4:
 			if wireType != 0 {
 				return wireTypeError(wireType, "PreferCopy")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.PreferCopy = bool(v != 0)
 		default:
@@ -764,19 +719,10 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -789,38 +735,20 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Format")
 			}
 			m.Format = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Format |= ValueFormat(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Format |= ValueFormat(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Meta")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -842,19 +770,10 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Buffers")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -874,19 +793,10 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Refs")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -908,19 +818,10 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Block")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -944,57 +845,30 @@ func (m *Value) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "AwayBytes")
 			}
 			m.AwayBytes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.AwayBytes |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.AwayBytes |= uint64(varint)
 			}
 		case 7:
 			if wireType != 0 {
 				return wireTypeError(wireType, "AwayStamp")
 			}
 			m.AwayStamp = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.AwayStamp |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.AwayStamp |= uint32(varint)
 			}
 		case 8:
 			if wireType != 0 {
 				return wireTypeError(wireType, "AwayAtSender")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.AwayAtSender = bool(v != 0)
 		default:
@@ -1025,19 +899,10 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -1050,19 +915,10 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Message")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1082,19 +938,10 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "TypeName")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1114,19 +961,10 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Registered")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1146,19 +984,10 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Payload")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1182,38 +1011,20 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Causes")
 			}
 			m.Causes = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Causes |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Causes |= uint32(varint)
 			}
 		case 6:
 			if wireType != 2 {
 				return wireTypeError(wireType, "TypePath")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1233,19 +1044,10 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Place")
 			}
 			var v uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= uint64(varint)
 			}
 			v = (v >> 1) ^ uint64((int64(v&1)<<63)>>63)
 			m.Place = int64(v)
@@ -1254,19 +1056,10 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Timeout")
 			}
 			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				v |= int(varint)
 			}
 			m.Timeout = bool(v != 0)
 		case 21:
@@ -1274,19 +1067,10 @@ func (m *ErrorLink) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Matches")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1329,19 +1113,10 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 	for iNdEx < l {
 		preIndex := iNdEx
 		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
+		if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+			return err
+		} else {
+			wire |= uint64(varint)
 		}
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
@@ -1354,38 +1129,20 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Kind")
 			}
 			m.Kind = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Kind |= ErrorKind(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Kind |= ErrorKind(varint)
 			}
 		case 2:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Message")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1405,38 +1162,20 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Execution")
 			}
 			m.Execution = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Execution |= Execution(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Execution |= Execution(varint)
 			}
 		case 4:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Function")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1456,19 +1195,10 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "TaskId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1490,57 +1220,30 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Attempt")
 			}
 			m.Attempt = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Attempt |= uint32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Attempt |= uint32(varint)
 			}
 		case 7:
 			if wireType != 0 {
 				return wireTypeError(wireType, "Pid")
 			}
 			m.Pid = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Pid |= int32(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Pid |= int32(varint)
 			}
 		case 8:
 			if wireType != 2 {
 				return wireTypeError(wireType, "Node")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1560,19 +1263,10 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Stack")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1592,19 +1286,10 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Chain")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1626,19 +1311,10 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Hint")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1658,19 +1334,10 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "CallSite")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1690,19 +1357,10 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Cause")
 			}
 			var msglen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				msglen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				msglen |= int(varint)
 			}
 			if msglen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1726,38 +1384,20 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Reason")
 			}
 			m.Reason = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Reason |= ErrorReason(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				m.Reason |= ErrorReason(varint)
 			}
 		case 15:
 			if wireType != 2 {
 				return wireTypeError(wireType, "ActorId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1779,19 +1419,10 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorClass")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1811,19 +1442,10 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ActorName")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
@@ -1843,19 +1465,10 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "ObjectId")
 			}
 			var byteLen int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				byteLen |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				byteLen |= int(varint)
 			}
 			if byteLen < 0 {
 				return protohelpers.ErrInvalidLength
@@ -1877,19 +1490,10 @@ func (m *ErrorValue) UnmarshalVT(dAtA []byte) error {
 				return wireTypeError(wireType, "Detail")
 			}
 			var stringLen uint64
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				stringLen |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
+			if varint, err := readVarint(dAtA, &iNdEx); err != nil {
+				return err
+			} else {
+				stringLen |= uint64(varint)
 			}
 			intStringLen := int(stringLen)
 			if intStringLen < 0 {
