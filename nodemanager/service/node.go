@@ -10,6 +10,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/gcpace"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/oom"
@@ -137,8 +138,8 @@ func (n *Node) start(open func(*Node) (processes, error)) error {
 		n.cfg.OfferTools(pool)
 	}
 	if n.cfg.OwnProcess {
-		tuneCollector(n.ctx)
-		debug.SetMaxThreads(10_000 + n.cfg.processesMax()) // Go's default, and a thread that waits for each process.
+		gcpace.Start(n.ctx, gcpace.Garbage{Min: 24 << 20, Max: 96 << 20}) // With a million queued tasks, Go would waste 400 MB.
+		debug.SetMaxThreads(10_000 + n.cfg.processesMax())                // Go's default, and a thread that waits for each process.
 	}
 	n.loop.locked(func() {
 		n.workers.usePool(pool)
