@@ -145,13 +145,14 @@ func NewCall(ctx context.Context, f *Func, args int, opts []mobula.Option) *Call
 
 // NewMethodCall begins a call of a method.
 func NewMethodCall(ctx context.Context, h mobula.Handle, f *Func, args int, opts []mobula.Option) *Call {
+	return beginMethod(ctx, new(Call), h, f, args, opts) // This function is inlined, so the Call stays on the stack of the stub.
+}
+
+func beginMethod(ctx context.Context, c *Call, h mobula.Handle, f *Func, args int, opts []mobula.Option) *Call {
 	a, err := mobula.ActorOf(h)
-	if err != nil {
-		c := core.Begin(ctx, f, args, opts)
-		c.Fail(err)
-		return c
-	}
-	return core.BeginMethod(ctx, a, f, args, opts)
+	*c = *core.Begin(ctx, f, args, opts)
+	c.Fail(err)
+	return core.CallOn(c, a)
 }
 
 // Arg appends a value to a call.

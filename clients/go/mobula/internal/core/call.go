@@ -54,9 +54,13 @@ func giveBack(e *codec.Encoder) {
 	encoders.Put(e)
 }
 
-// Begin starts a call of f with that many arguments.
+// Begin starts a call of f with that many arguments. It is small enough to be inlined, so the Call stays on the stack of a generated stub.
 func Begin(ctx context.Context, f *Func, args int, options []Option) *Call {
-	c := &Call{ctx: ctx, f: f, args: args}
+	return new(Call).begin(ctx, f, args, options)
+}
+
+func (c *Call) begin(ctx context.Context, f *Func, args int, options []Option) *Call {
+	c.ctx, c.f, c.args = ctx, f, args
 	c.rt, c.task = From(ctx)
 	if c.rt == nil {
 		c.err = ErrNoRuntime
@@ -79,13 +83,17 @@ func Begin(ctx context.Context, f *Func, args int, options []Option) *Call {
 
 // BeginMethod starts a call of a method of the actor.
 func BeginMethod(ctx context.Context, a *session.Actor, f *Func, args int, options []Option) *Call {
-	c := Begin(ctx, f, args, options)
+	return CallOn(Begin(ctx, f, args, options), a)
+}
+
+// CallOn turns a call that has just begun into a call of the actor, and returns it.
+func CallOn(c *Call, a *session.Actor) *Call {
 	switch {
 	case c.err != nil:
 	case a == nil:
 		c.err = errors.New("the actor handle is empty: get one from a constructor's stub, or receive one in a value")
 	default:
-		c.actor, c.err = adoptActor(ctx, c.rt, a)
+		c.actor, c.err = adoptActor(c.ctx, c.rt, a)
 	}
 	return c
 }

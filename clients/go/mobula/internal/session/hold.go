@@ -2,6 +2,7 @@ package session
 
 import (
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,6 +13,8 @@ import (
 const (
 	// releaseBatch is how many releases are sent at once at the latest.
 	releaseBatch = 1024
+	// releaseBurst is the number of releases from which a whole batch is expected, because a collection frees many handles at once.
+	releaseBurst = 32
 	// releaseDelay is how long a release may wait to be batched.
 	releaseDelay = 5 * time.Millisecond
 )
@@ -50,6 +53,9 @@ func (r *releases) watch(objects []Object) {
 // add notes n objects of one task, from first on, for release.
 func (r *releases) add(first id.Object, n uint32) {
 	r.mu.Lock()
+	if len(r.ids) == cap(r.ids) && len(r.ids) >= releaseBurst*id.ObjectSize {
+		r.ids = slices.Grow(r.ids, releaseBatch*id.ObjectSize)
+	}
 	t, index := first.Task(), first.Index()
 	for i := range n {
 		oid := t.Object(index + i)
