@@ -20,6 +20,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/busypoll"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/relay"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
@@ -299,6 +300,7 @@ func hello(c *initConfig) *mobulav1.Hello {
 		WorkerEnv: maps.Clone(c.workerEnv),
 	}
 	passSaveDirectory(h.WorkerEnv, c.relay == nil)
+	busypoll.PassSetting(h.WorkerEnv)
 	if c.relay != nil {
 		return h // A collector that this machine can reach may be unknown to the nodes, and its credentials stay here.
 	}

@@ -89,6 +89,7 @@ func runWorker(child *takeover.Child) error {
 	}
 	ctx := context.Background()
 	w, rt := worker.New(), &core.Runtime{AnyRef: anyRef}
+	w.PaceCollector(ctx)
 	w.WhenSetUp(func() {
 		tracer, err := telemetry.Open(ctx, telemetry.Config{
 			Role: "worker", UseGlobal: true, InstallGlobal: true, NodeID: child.Node, JobID: child.Job, WorkerID: child.Worker,

@@ -45,6 +45,7 @@ type waiter struct {
 	ch   chan struct{} // closed when need is 0
 	need int           // guarded by the session's mu; 0 or less means done or abandoned
 	here bool          // whether values are wanted, not only readiness
+	poll bool          // a driver waits for its only call, so no task needs the core
 	on   Awaited
 	lent *[]byte // the value, if the object does not keep it; set before ch is closed
 }
@@ -135,7 +136,7 @@ func (o *Object) Await(ctx context.Context, b Blocker) ([]byte, error) {
 			s.mu.Unlock()
 			break
 		}
-		w := &waiter{ch: make(chan struct{}), need: 1, here: true, on: Awaited{one: o}}
+		w := &waiter{ch: make(chan struct{}), need: 1, here: true, poll: b == nil && s.remote == nil && s.pending.count == 1, on: Awaited{one: o}}
 		o.addWaiterLocked(w)
 		s.mu.Unlock()
 		if err := s.wait(ctx, w, b); err != nil {
@@ -156,6 +157,9 @@ func (s *Session) wait(ctx context.Context, w *waiter, b Blocker) error {
 	}
 	if err := s.conn.Flush(); err != nil && s.Err() == nil {
 		<-s.done // the reading goroutine resolves everything
+	}
+	if w.poll {
+		s.poller.Poll(w.told)
 	}
 	select {
 	case <-w.ch:
@@ -353,6 +357,16 @@ func (s *Session) readyLocked(o *Object) {
 		}
 	}
 	o.waiters = rest
+}
+
+// told reports whether the wait is over. It needs no lock.
+func (w *waiter) told() bool {
+	select {
+	case <-w.ch:
+		return true
+	default:
+		return false
+	}
 }
 
 func (w *waiter) tell() {

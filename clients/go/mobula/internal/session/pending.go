@@ -6,6 +6,7 @@ const pendingBlock = 256
 // pending holds the submissions that still lack results, by sequence number. The sequence counts from 1 without gaps. With blocks of pointers instead of a
 // map, a million submissions take 8 MB.
 type pending struct {
+	count   int // of the submissions
 	blocks  map[uint64]*block
 	several map[uint64][]Object // the results of submissions that have more than one
 	streams map[uint64]*items   // the items of streaming submissions, whose only result in the blocks is the stream's end
@@ -33,6 +34,7 @@ func (p *pending) add(sequence uint64, objects []Object) {
 		p.blocks[number] = b
 	}
 	b.first[place] = &objects[0]
+	p.count++
 	if len(objects) > 1 {
 		p.several[sequence] = objects
 	}
@@ -62,6 +64,7 @@ func (p *pending) removeIfComplete(sequence uint64) {
 	delete(p.streams, sequence)
 	b, number, place := p.at(sequence)
 	b.first[place] = nil
+	p.count--
 	if b.done++; b.done == pendingBlock {
 		delete(p.blocks, number)
 	}

@@ -18,6 +18,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/busypoll"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/cause"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
@@ -86,6 +87,7 @@ type Session struct {
 	consumed  uint64 // total bytes of results that were consumed
 	granted   uint64 // total of result bytes that the node was granted
 
+	poller    busypoll.Poller
 	releases  releases
 	adoptions adoptions
 	done      chan struct{} // closed when the reading goroutine has ended

@@ -92,11 +92,16 @@ func (s *Session) Submit(ctx context.Context, sub *Submission, b Blocker) ([]Obj
 	} else {
 		s.credit.giveBackLocked(size-uint64(m.SizeVT()), 0) // the node counts what came
 	}
+	alone := s.pending.count == 1
 	s.mu.Unlock()
 	if err != nil {
 		return nil, err
 	}
-	s.conn.Kick()
+	if alone { // Waking the connection's goroutine is worth its cost only if that can write several frames at once.
+		s.conn.TryFlush()
+	} else {
+		s.conn.Kick()
+	}
 	runtime.KeepAlive(sub) // the refs' holds cover the submission until it is on its way
 	return objects, nil
 }

@@ -320,10 +320,8 @@ func (w *Worker) context(base context.Context, c *call) (context.Context, teleme
 	}
 	c.blocker = blocker{w: w, c: c}
 	t := &c.task
-	*t = core.Task{
-		ID: tid, Attempt: m.GetAttempt(), Handle: m.GetHandle(), Func: c.tmpl.f, Incarnation: m.GetIncarnation(),
-		Resources: m.GetResources(), MayRunAgain: m.GetMayRunAgain(), Blocker: &c.blocker,
-	}
+	t.ID, t.Attempt, t.Handle, t.Func, t.Incarnation = tid, m.GetAttempt(), c.handle, c.tmpl.f, m.GetIncarnation()
+	t.Resources, t.MayRunAgain, t.Blocker = m.GetResources(), m.GetMayRunAgain(), &c.blocker
 	if t.GPUs, t.GPUIDs, err = w.gpus.assign(m.GetGpus()); err != nil {
 		return nil, telemetry.Active{}, fmt.Errorf("assign GPUs: %w", err)
 	}

@@ -11,10 +11,13 @@ import (
 	"fmt"
 	"math"
 	"sync"
+	"sync/atomic"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/busypoll"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
+	"github.com/mobula-dev/mobula/internal/gcpace"
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
@@ -24,6 +27,9 @@ type Worker struct {
 	gpus    gpus
 	permit  permit
 	threads *threads // nil in a shared worker, and if the user has set GOMAXPROCS
+
+	poller busypoll.Poller
+	idle   atomic.Bool // a lane polls, and no call has arrived since
 
 	setup   core.WorkerSetup // nil if the program has no set-up function
 	onSetUp func()
@@ -83,6 +89,7 @@ type call struct {
 	tmpl    *template
 	lane    *lane
 	refused error // why the call must not run; nil if it may
+	alone   bool  // the worker had no other call when it arrived
 	begun   bool
 	exposed bool // user code has a function that refers to the frame or the outcome; see recycle
 	cancel  context.CancelCauseFunc
@@ -106,6 +113,13 @@ func New() *Worker {
 		templates: make(map[uint32]*template), lanes: make(map[uint32]*lane), actors: make(map[id.Actor]*actor),
 		closing: make(map[id.Actor]*closure), calls: make(map[uint64]*call), exit: make(chan struct{}), threads: newThreads(),
 		setup: core.SetupOr(nil),
+	}
+}
+
+// PaceCollector makes a busy shared worker collect garbage less often. A node may have thousands of isolated workers, so those must stay small.
+func (w *Worker) PaceCollector(ctx context.Context) {
+	if w.threads == nil {
+		gcpace.Start(ctx, gcpace.Garbage{Min: 16 << 20})
 	}
 }
 
@@ -222,7 +236,10 @@ func (w *Worker) execute(m *mobulav1.Execute) error {
 			l = &lane{number: l.number, limit: 1} // The error does not wait for the actor's other calls.
 		}
 	}
-	c := &call{handle: m.GetHandle(), frame: m, tmpl: t, lane: l, refused: refused}
+	c := &call{handle: m.GetHandle(), frame: m, tmpl: t, lane: l, refused: refused, alone: len(w.calls) == 0}
+	if c.alone {
+		w.idle.Store(false)
+	}
 	w.calls[m.GetHandle()] = c
 	l.queue = append(l.queue, c)
 	if l.running < l.limit {
@@ -234,7 +251,7 @@ func (w *Worker) execute(m *mobulav1.Execute) error {
 
 // runLane runs the calls of a lane until none is left. If a call exits the goroutine, the lane continues on a new one.
 func (w *Worker) runLane(l *lane) {
-	empty := false
+	empty, alone := false, false
 	defer func() {
 		if !empty {
 			go w.runLane(l)
@@ -242,6 +259,9 @@ func (w *Worker) runLane(l *lane) {
 	}()
 	for {
 		w.mu.Lock()
+		if len(w.calls) == 0 && alone {
+			w.pollForCall()
+		}
 		if len(l.queue) == 0 || w.leaving {
 			l.running--
 			if l.running == 0 && l.limit == 1 && l.groups == nil && w.lanes[l.number] == l {
@@ -258,12 +278,21 @@ func (w *Worker) runLane(l *lane) {
 		if len(l.queue) == 0 {
 			l.queue = nil
 		}
-		c.begun = true
+		c.begun, alone = true, c.alone
 		w.mu.Unlock()
 		if !c.frame.GetNeedsPermit() || w.permit.acquire(w.rt.Session) == nil { // a failed session stops the process
 			w.run(c)
 		}
 	}
+}
+
+// pollForCall sends the outcome of a call that came alone, and waits briefly for the caller's next call. It releases mu while it waits.
+func (w *Worker) pollForCall() {
+	w.idle.Store(true)
+	w.mu.Unlock()
+	defer w.mu.Lock()
+	w.flush()
+	w.poller.Poll(func() bool { return !w.idle.Load() })
 }
 
 // flush sends the appended outcomes. It ignores errors, because a failed connection stops the process anyway.
