@@ -14,8 +14,8 @@ const inboxMax = 256
 // inbox has the frames of a session that are decoded but not yet handled. Decoding needs no state of the node, so the session's reader does it
 // before it takes the lock. That includes allocating the records of tasks and results, for which the reader may have to assist the collector.
 type inbox struct {
-	frames  []*inbound // the unused capacity has records for reuse
-	handled int
+	frames           []*inbound // those after the decoded frames are kept for reuse
+	decoded, handled int
 }
 
 // inboxes lets sessions share their inboxes, because most sessions are idle.
@@ -35,24 +35,25 @@ type inbound struct {
 
 // fill decodes frames that the connection has read. It returns an error that follows those frames.
 func (in *inbox) fill(conn *wire.Conn) error {
-	for n := 0; n < inboxMax; n++ {
+	for ; !in.full(); in.decoded++ {
 		kind, payload, ok, err := conn.Next()
 		if !ok {
 			return err
 		}
-		if n < cap(in.frames) && in.frames[:n+1][n] != nil {
-			in.frames = in.frames[:n+1]
-		} else {
+		if in.decoded == len(in.frames) {
 			in.frames = append(in.frames, new(inbound))
 		}
-		in.frames[n].decode(kind, payload)
+		in.frames[in.decoded].decode(kind, payload)
 	}
 	return nil
 }
 
+// full reports whether the connection may have read further frames.
+func (in *inbox) full() bool { return in.decoded == inboxMax }
+
 // peek returns the first frame that is not handled, or nil.
 func (in *inbox) peek() *inbound {
-	if in.handled == len(in.frames) {
+	if in.handled == in.decoded {
 		return nil
 	}
 	return in.frames[in.handled]
@@ -63,10 +64,10 @@ func (in *inbox) advance() { in.handled++ }
 
 // recycle gives up the inbox and all of its frames.
 func (in *inbox) recycle() {
-	for _, f := range in.frames {
+	for _, f := range in.frames[:in.decoded] {
 		f.reset()
 	}
-	in.frames, in.handled = in.frames[:0], 0
+	in.decoded, in.handled = 0, 0
 	inboxes.Put(in)
 }
 
@@ -78,8 +79,8 @@ func (f *inbound) decode(kind mobulav1.FrameKind, payload []byte) {
 		f.err = f.submit.UnmarshalVTUnsafe(f.task.raw)
 	case mobulav1.FrameKind_FRAME_KIND_DONE:
 		f.err = f.done.UnmarshalVT(payload)
+		f.results = append(f.results, make([]parsedValue, len(f.done.Results))...)
 		for i, encoded := range f.done.Results {
-			f.results = append(f.results, parsedValue{})
 			f.results[i].parse(encoded)
 		}
 	default:

@@ -324,7 +324,7 @@ func (ss *sessionServer) read(s *session) error {
 		in, _ := inboxes.Get().(*inbox)
 		malformed := in.fill(s.conn)
 		err := cmp.Or(ss.handleAll(s, in), malformed)
-		full := len(in.frames) == inboxMax
+		full := in.full()
 		if in.recycle(); err == nil && !full {
 			err = s.conn.Fill()
 		}
