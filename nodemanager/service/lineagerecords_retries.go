@@ -36,12 +36,17 @@ func (lr *lineageRecords) taskRepeated(run *task) { lr.peering.recordRepeat(lr, 
 
 func (lr *lineageRecords) recordRepeat(run *task) {
 	if lr.onRetry(run); countedInRecord(run) {
-		run.Await()
-		lr.afterCount(func() {
-			lr.lifecycle.ArgResolved(&run.Task, false, lr.loop.now())
-			lr.loop.applyLifecycleEffects()
-		})
+		lr.awaitCount(run)
 	}
+}
+
+// awaitCount makes a task that has not been scheduled wait as if for one more argument, until the counts of this event are committed.
+func (lr *lineageRecords) awaitCount(t *task) {
+	t.Await()
+	lr.afterCount(func() {
+		lr.lifecycle.ArgResolved(&t.Task, false, lr.loop.now())
+		lr.loop.applyLifecycleEffects()
+	})
 }
 
 // onRetry tells a new owner how many retries a task has left. After the last retry it revokes the task's records, because a new owner would

@@ -48,6 +48,13 @@ type extras struct {
 	adopted  map[uint32]*ownership.Object // result objects that existed here before a peer forwarded the task; they replace first and more
 }
 
+// begin completes the record of a task that has only its spec.
+func (t *task) begin(tid id.Task, tmpl *template, from *session, now int64) {
+	t.first.ID, t.tmpl, t.from, t.submitted = tid.Object(0), tmpl, from, now
+	t.Sched.Record = t
+	t.Init(&tmpl.lifecycle)
+}
+
 // displayName returns the name that the user gave the task, or an empty string.
 func (t *task) displayName() string {
 	if t.Extra != nil && t.extend().name != "" {

@@ -79,6 +79,7 @@ type taskForwarder interface {
 type lineageRecorder interface {
 	taskFinished(t *task)
 	taskRepeated(run *task)
+	awaitCount(t *task)
 }
 
 // onSubmit accepts a task. If the spec cannot be run, the task's results resolve to an error. Only a protocol violation closes the session.
@@ -104,10 +105,8 @@ func (ts *taskTable) onSubmit(s *session, t *task, m *mobulav1.Submit) error {
 	if !tmpl.options.GetStreaming() && s.link == nil && ts.joinExisting(s, tid, tmpl, m) { // A stream is never shared, because its items would have to be sent again.
 		return nil
 	}
-	t.first.ID, t.first.CallSite = tid.Object(0), m.GetCallSite()
-	t.tmpl, t.from, t.submitted, t.parent = tmpl, s, ts.loop.now(), ts.parentOf(s, m.GetParent())
-	t.Sched.Record = t
-	t.Init(&tmpl.lifecycle)
+	t.begin(tid, tmpl, s, ts.loop.now())
+	t.first.CallSite, t.parent = m.GetCallSite(), ts.parentOf(s, m.GetParent())
 	if s.worker != nil {
 		t.OutlivesDriver = s.worker.submitsForDetached(ts.parentTask(t.parent), m.GetParent())
 	} else if s.link != nil {
@@ -421,7 +420,7 @@ func (ts *taskTable) encodeError(t *task, e *mobulav1.ErrorValue) []byte {
 	d := proto.CloneOf(e)
 	if x := d.GetExecution(); x == mobulav1.Execution_EXECUTION_UNSPECIFIED || x == mobulav1.Execution_EXECUTION_NOT_EXECUTED {
 		d.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
-		if t.HasRunHere() && !t.isForwardedCreation() && !t.extras().returned && !t.isPeerCall() {
+		if t.HasRunHere() && !t.isForwardedCreation() && !t.extras().returned && !isPeerCall(t) {
 			d.Execution = mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
 		}
 	}
@@ -449,7 +448,7 @@ func (t *task) isForwardedCreation() bool {
 
 // isPeerCall reports whether a task is a call from another node. Its errors say only whether this attempt ran, because the caller's node knows
 // the earlier attempts.
-func (t *task) isPeerCall() bool {
+func isPeerCall(t *task) bool {
 	return t.forwardedHere() && t.tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD
 }
 
@@ -463,15 +462,17 @@ func (ts *taskTable) resubmit(s *session, tmpl *template, spec []byte, attempt u
 	if m.UnmarshalVT(spec) != nil || len(m.GetTaskId()) != id.TaskSize {
 		return nil
 	}
-	t := &task{first: ownership.Object{ID: id.Task(m.GetTaskId()).Object(0)}, tmpl: tmpl, from: s, raw: spec, submitted: ts.loop.now()}
-	t.Sched.Record = t
-	t.Init(&tmpl.lifecycle)
+	t := &task{raw: spec}
+	t.begin(id.Task(m.GetTaskId()), tmpl, s, ts.loop.now())
 	t.OutlivesDriver = m.GetOutlivesDriver() || tmpl.job.Driverless()
 	if t.SetAttempt(max(attempt, m.GetAttempts().GetAttempt()+1)); tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.MaxRetries() > 0 {
 		t.SetRetries(cmp.Or(m.GetAttempts().GetRetries(), t.MaxRetries()) - 1) // A task without a retry has no record.
 	}
 	if ts.enter(s, t, 0) != nil {
 		return nil
+	}
+	if tmpl.kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.MaxRetries() >= 0 {
+		ts.lineageRecords.awaitCount(t) // The same event calls countReplay.
 	}
 	m.TimeoutNs = 0
 	ts.start(s, t, m)

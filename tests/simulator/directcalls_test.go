@@ -16,6 +16,8 @@ type raceCase struct {
 	faults []scenario.Fault
 	// want has patterns of events that must happen in this order. No event in never may happen.
 	want, never []string
+	// schedules is set for a race that few schedules provoke.
+	schedules uint64
 }
 
 func call(id, actor scenario.Var, retries int, body ...op) op {
@@ -153,14 +155,14 @@ func TestRacesOfCallsKillsAndRetries(t *testing.T) {
 	runRaces(t, raceCases)
 }
 
-// runRaces runs each case under five schedules.
+// runRaces runs each case under at least five schedules.
 func runRaces(t *testing.T, cases map[string]raceCase) {
 	t.Helper()
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := newRunner(t)
-			for seed := range uint64(5) {
+			for seed := range max(5, c.schedules) {
 				s := &scenario.Scenario{Seed: seed + 1, Nodes: 4, Jobs: c.jobs, Faults: c.faults}
 				if problem := c.check(r.run(s, Events)); problem != "" {
 					_, trace := r.run(s, Messages)

@@ -54,6 +54,27 @@ func TestANewOwnerCountsTheEarlierAttemptsOfATask(t *testing.T) {
 	}})
 }
 
+// The task has one retry, and actors on nodes 3 and 4 hold its ref. Its owner is lost, and the new owner is lost as soon as the task starts again.
+func TestANewOwnerCountsItsAttemptBeforeItStarts(t *testing.T) {
+	t.Parallel()
+	child := op{ID: 20, Kind: scenario.Task, Retries: 1, Body: ops{pause(3, 5*time.Second)}}
+	parent := op{ID: 4, Kind: scenario.Task, On: 2, Refs: vars{1, 2}, Body: ops{child, give(5, 1, 20), give(6, 2, 20), get(7, 5), get(8, 6)}}
+	script := ops{
+		{ID: 1, Kind: scenario.Actor, On: 3}, {ID: 2, Kind: scenario.Actor, On: 4}, parent, pause(9, time.Minute),
+		call(10, 1, 0, get(11, 20)), call(12, 2, 0, get(13, 20)), get(14, 10), get(15, 12),
+	}
+	cases := make(map[string]raceCase)
+	for name, kind := range map[string]scenario.FaultKind{"killed": scenario.KillNode, "powered off": scenario.PowerOff} {
+		second := fault(kind, 20, 0, scenario.Here, 1)
+		second.Run = 2
+		cases[name] = raceCase{
+			jobs: []scenario.Job{{Node: 1, Script: script}}, faults: []scenario.Fault{fault(scenario.KillNode, 20, 2*time.Second, 2, 1), second},
+			want: []string{"n2 is declared dead", `v20 in \S+@n[34] starts`, "gets an error for v20"}, schedules: 40,
+		}
+	}
+	runRaces(t, cases)
+}
+
 // A task on node 2 creates an actor with one restart on node 3. Both nodes are lost, and node 3 is declared dead first.
 func TestTheLossOfAHostAndItsOwnerUsesOneRestart(t *testing.T) {
 	t.Parallel()
