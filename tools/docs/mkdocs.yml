@@ -206,6 +206,7 @@ nav:
       - reference/metrics.md
       - reference/autoscaler.md
       - reference/ray-commands.md
+      - reference/ray-options.md
       - reference/http-api.md
       - reference/jobs-api.md
       - reference/dashboard-api.md
