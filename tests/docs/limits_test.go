@@ -123,6 +123,12 @@ func TestThePageOnLimitsHasTheFiguresOfTheCode(t *testing.T) {
 			key = line
 		case place == "unchecked":
 			inCode[key] = append(inCode[key], figures(name)...)
+		case place == "=":
+			value, err := code.formula(t, name)
+			if err != nil {
+				t.Errorf("%s:%d: %v", file, i+1, err)
+			}
+			inCode[key] = append(inCode[key], value)
 		default:
 			value, err := valueOf(code.text(t, place), name)
 			if err != nil {
@@ -173,17 +179,40 @@ func (s sources) text(t *testing.T, place string) string {
 	return s[place]
 }
 
+var operand = regexp.MustCompile(`\{(\S+) ([^}]+)\}`)
+
+// formula evaluates an expression whose operands have the form "{place name}".
+func (s sources) formula(t *testing.T, text string) (float64, error) {
+	t.Helper()
+	for _, m := range operand.FindAllStringSubmatch(text, -1) {
+		value, err := valueOf(s.text(t, m[1]), m[2])
+		if err != nil {
+			return 0, fmt.Errorf("%s: %w", m[1], err)
+		}
+		text = strings.ReplaceAll(text, m[0], fmt.Sprintf("%f", value)) // The decimal point prevents an integer division.
+	}
+	return evaluate(text)
+}
+
 var (
 	constantLine = regexp.MustCompile(`^\s*(?:export )?(?:const )?(\w+(?:, \w+)*)(?::? +\w+)? += ([^;\n]+)`)
 	inSeconds    = strings.NewReplacer("time.Second", "1", "time.Minute", "60", "time.Hour", "3600", "second", "1", "minute", "60")
 )
 
-// valueOf evaluates the constant with a name. If the name is not an identifier, it is the code before an expression.
+// valueOf evaluates the constant with a name. If the name is not an identifier, it is the code before an expression,
+// or the code around it with "…" in its place.
 func valueOf(code, name string) (float64, error) {
 	var found []string
+	before, behind, surrounded := strings.Cut(name, "…")
 	for line := range strings.Lines(code) {
-		_, after, ok := strings.Cut(line, name)
+		_, after, ok := strings.Cut(line, before)
 		if !ok || strings.HasPrefix(after, "=") { // The text "x =" also occurs in the comparison "x == 0".
+			continue
+		}
+		if surrounded {
+			if expression, _, closed := strings.Cut(after, behind); closed {
+				found = append(found, expression)
+			}
 			continue
 		}
 		if !token.IsIdentifier(name) {
@@ -198,13 +227,19 @@ func valueOf(code, name string) (float64, error) {
 	if len(found) != 1 {
 		return 0, fmt.Errorf("%q has %d definitions, want 1", name, len(found))
 	}
-	result, err := types.Eval(token.NewFileSet(), nil, token.NoPos, inSeconds.Replace(found[0]))
-	if err != nil {
-		return 0, fmt.Errorf("evaluate %q: %w", name, err)
-	}
-	value, _ := constant.Float64Val(result.Value)
+	value, err := evaluate(inSeconds.Replace(found[0]))
 	if strings.HasSuffix(name, "_MS") {
 		value /= 1000
 	}
+	return value, err
+}
+
+// evaluate returns the value of a constant expression in Go's syntax.
+func evaluate(expression string) (float64, error) {
+	result, err := types.Eval(token.NewFileSet(), nil, token.NoPos, expression)
+	if err != nil {
+		return 0, fmt.Errorf("evaluate %q: %w", expression, err)
+	}
+	value, _ := constant.Float64Val(result.Value)
 	return value, nil
 }
