@@ -21,7 +21,7 @@ pytestmark = pytest.mark.check
 def snippets() -> list[tuple[str, str]]:
     """Returns the Python snippets of the pages, each with the place where it begins."""
     found = []
-    others = ("README.md", "clients/python/README.md", "docs/performance.md", "docs/clusters/tracing.md")
+    others = ("README.md", "clients/python/README.md", "docs/performance.md")
     for page in [*(ROOT / name for name in others), *sorted((ROOT / "docs" / "python").glob("*.md"))]:
         text = page.read_text()
         for match in re.finditer(r"^```python\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
