@@ -35,6 +35,7 @@ def get(object_refs: Any, *, timeout: float | None = None, _use_object_store: bo
     """Returns the value of a ref, or the values of a list of refs in the same order.
 
     Arrays are read-only views of shared memory. The call waits without limit, or for ``timeout`` seconds. A timeout of 0 does not wait.
+    A remote driver then still downloads a value that is ready, however long that takes.
 
     Raises:
         GetTimeoutError: the timeout has passed.

@@ -23,6 +23,7 @@ class Mailbox:
     """Holds pdb's output since the last command, or the next command. It runs on the node of its task.
 
     A terminal's handle would keep the actor alive. So the actor kills itself if the worker has exited, or if the task runs without a terminal.
+    It watches the worker's process, because native code in the task could delay heartbeats.
     """
 
     def __init__(self, pid: int) -> None:

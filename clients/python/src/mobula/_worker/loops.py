@@ -52,6 +52,7 @@ class Loop:
             self._free -= 1
             self._scheduled += 1
             self._worker.session.backlog += 1
+            # Without a task of its own, a call would get None from asyncio.current_task in its first lines.
             self._context.copy().run(self.loop.create_task, self._run())  # the loop references it until it has started
 
     async def _run(self) -> None:

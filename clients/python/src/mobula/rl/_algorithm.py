@@ -180,7 +180,21 @@ class Algorithm(Trainable):
         return result
 
     def train(self) -> ResultDict:
-        """Runs one iteration, and returns its metrics."""
+        """Runs one iteration, and returns its metrics.
+
+        The result has these keys, among others. A slash separates the keys of nested dicts.
+
+        * ``env_runners/episode_return_mean``, or the older ``episode_reward_mean``, is the mean return of the recent episodes.
+        * ``num_env_steps_sampled_lifetime``, or the older ``timesteps_total``, counts the steps sampled so far.
+        * ``learners``, or the older ``info/learner``, has the losses of each policy.
+        * ``env_runners/module_episode_returns_mean`` has, for each policy, the return of all its agents together.
+        * ``policy_reward_mean`` has, for each policy, the return of one of its agents.
+
+        Changes to ``config`` take effect first, except in a policy that overrides the setting. You can change the settings of the optimizer and
+        the loss, batch sizes, ``epsilon``, ``policy_mapping_fn``, ``explore``, ``horizon``, ``clip_rewards``, ``rollout_fragment_length``,
+        ``batch_mode``, the interval and duration of evaluation, and the settings that your own subclass of the configuration has added.
+        A change that cannot take effect raises ValueError.
+        """
         result = super().train()
         result["config"] = self.config.to_dict()
         self._announce("on_train_result", result=result)

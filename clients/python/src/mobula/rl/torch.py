@@ -33,6 +33,7 @@ class TorchRLModule(nn.Module):
 
     Discrete observations and Boxes of integers beyond 2**24 arrive as integers, and all others as float32.
     With the connector FlattenObservations they arrive as one vector.
+    That connector and an observation filter round large integers to float32. An integer of 2**53 or more is an error.
     """
 
     _mobula_input_form: ClassVar[str] = "raw"

@@ -134,7 +134,10 @@ class EnvRunnerGroup:
         return self.local_env_runner
 
     def foreach_env_runner(self, func: Callable[[EnvRunner], T], *, local_env_runner: bool = True) -> list[T]:
-        """Returns the result of a function for each runner, the local one first."""
+        """Returns the result of a function for each runner, the local one first.
+
+        The function may change ``runner.config``, but a runner loses that change when it restarts.
+        """
         local = [func(self.local_env_runner)] if local_env_runner else []
         self.reconfigure({})  # the function may have changed the local runner's settings, which are those of the group
         return local + (self.each(lambda runner, _: func(runner), range(self.size)) if self.config.num_env_runners else [])
