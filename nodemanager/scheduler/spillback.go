@@ -17,6 +17,7 @@ import (
 //
 // The estimate is wrong if tasks take longer than those before them. A class of forwarded tasks is therefore watched too. If such tasks
 // will not start soon, the effect Overdue lets the caller tell their owner, which may recall them.
+// Only the owner knows whether another node is idle and can run them, so overdue tasks never return by themselves.
 
 // SetSpillback records whether other nodes may take tasks. While it is off, the scheduler emits no Spillback effects and sets no timers
 // for them.
@@ -67,7 +68,8 @@ func (s *Scheduler) excess(c *Class, now int64) int {
 }
 
 // startingSoon returns how many queued tasks of a class this node will have started within SpillbackAfterNs. While it is too early to
-// tell, it returns math.MaxInt.
+// tell, it returns math.MaxInt. If unmeasured tasks were forwarded at once, a program's first empty tasks would start
+// workers on other nodes.
 func (s *Scheduler) startingSoon(c *Class, now int64) int {
 	switch {
 	case c.infeasible:

@@ -1,5 +1,7 @@
 // Package httpapi lets other services share the dashboard's port, and decides who may use them. It also answers the questions that Ray's
 // clients and probes ask first: the version, the mode of authentication, and the node's health. docs/reference/http-api.md describes it for users.
+//
+// The routes are not part of services/dashboard, because every Go program with a dashboard would then link them.
 package httpapi
 
 import (

@@ -15,6 +15,7 @@ import (
 
 // deployer gives configuration files to Serve's controller, one at a time. Importing the applications of a file can take minutes, so that
 // happens after the request has been answered. A later file or a shutdown interrupts it.
+// Each file gets its own process, so that an import that hangs can be stopped.
 type deployer struct {
 	python pythonLauncher
 	log    *slog.Logger

@@ -151,6 +151,8 @@ func runningServe(ctx context.Context, control mobulav1.ControlPlaneServiceClien
 }
 
 // details returns the state of Serve, with the applications of a file that the controller does not have.
+// It asks the controller, because a status in a key would cost a write for each change, and would still say RUNNING after the
+// controller has died.
 func (s *serveAPI) details(ctx context.Context) (Row, error) {
 	unsubmitted := s.deployer.unsubmitted() // It is read first: a file that is submitted meanwhile must not be missing from both.
 	runs, err := s.runs(ctx)
