@@ -271,7 +271,7 @@ func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 	span.End(err)
 	runtime.KeepAlive(c)
 	if err == nil && c.ctx.Done() != nil {
-		c.rt.watch.add(c.ctx, first)
+		c.rt.watch.add(c.ctx, first, sub.Sequence)
 	}
 	return objects, stream, err
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"weak"
+	"sync/atomic"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 	"github.com/mobula-dev/mobula/internal/cause"
@@ -19,15 +19,17 @@ type watches struct {
 
 // watch is one context and the tasks submitted with it that may still run.
 type watch struct {
-	tasks []weak.Pointer[session.Object]
-	prune int // length at which finished tasks are dropped
-	stop  func() bool
+	session *session.Session
+	tasks   []uint64     // the sequence numbers of their submissions; a pointer would keep a result alive
+	ended   *atomic.Bool // shared with the results, which must not keep the context alive
+	prune   int          // length at which finished tasks are dropped
+	stop    func() bool
 }
 
 const pruneFirst = 64
 
-// add watches ctx for the task that makes o. A ref that is dropped takes its task off the watch: nobody waits for it.
-func (w *watches) add(ctx context.Context, o *session.Object) {
+// add watches ctx for the task that makes o, whose submission has that sequence number.
+func (w *watches) add(ctx context.Context, o *session.Object, sequence uint64) {
 	done := ctx.Done()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -36,11 +38,12 @@ func (w *watches) add(ctx context.Context, o *session.Object) {
 	}
 	x := w.all[done]
 	if x == nil {
-		x = &watch{prune: pruneFirst}
+		x = &watch{session: o.Session(), ended: new(atomic.Bool), prune: pruneFirst}
 		x.stop = context.AfterFunc(ctx, func() { w.fire(ctx) })
 		w.all[done] = x
 	}
-	x.tasks = append(x.tasks, weak.Make(o))
+	o.EndWith(x.ended)
+	x.tasks = append(x.tasks, sequence)
 	if len(x.tasks) >= x.prune {
 		x.drop()
 	}
@@ -58,15 +61,8 @@ func (w *watches) stopAll() {
 
 // drop forgets tasks that are done.
 func (x *watch) drop() {
-	live := x.tasks[:0]
-	for _, p := range x.tasks {
-		if o := p.Value(); o != nil && !o.Ready() {
-			live = append(live, p)
-		}
-	}
-	clear(x.tasks[len(live):])
-	x.tasks = live
-	x.prune = max(pruneFirst, 2*len(live))
+	x.tasks = session.KeepUnfinished(x.session, x.tasks)
+	x.prune = max(pruneFirst, 2*len(x.tasks))
 }
 
 // fire cancels what still runs, unless the context ended because the task that it belonged to has returned. A wait that ended with the context calls it
@@ -80,20 +76,14 @@ func (w *watches) fire(ctx context.Context) {
 		w.mu.Unlock()
 		return
 	}
-	for _, p := range x.tasks {
-		if o := p.Value(); o != nil {
-			o.EndTask()
-		}
-	}
+	x.ended.Store(true)
 	w.mu.Unlock()
 	if errors.Is(why, context.DeadlineExceeded) {
 		return // the node knows the deadline
 	}
-	for _, p := range x.tasks {
-		if o := p.Value(); o != nil && !o.Ready() {
-			if o.Session().Cancel(o, false, true) != nil {
-				return // the session has ended: there is nothing left to cancel
-			}
+	for _, sequence := range x.tasks {
+		if o := session.Unfinished(x.session, sequence); o != nil && x.session.Cancel(o, false, true) != nil {
+			return // the session has ended: there is nothing left to cancel
 		}
 	}
 }

@@ -211,7 +211,7 @@ func TestACallWithAContextThatHasEndedIsNotSubmitted(t *testing.T) {
 func TestAContextDoesNotKeepAClosedRuntimeInMemory(t *testing.T) { //nolint:paralleltest // Leave sets the process's default runtime
 	closed := func() weak.Pointer[Runtime] {
 		rt := new(Runtime)
-		rt.watch.add(t.Context(), new(session.Object))
+		rt.watch.add(t.Context(), new(session.Object), 1)
 		Leave(rt)
 		return weak.Make(rt)
 	}()

@@ -53,7 +53,7 @@ func (r *releases) watch(objects []Object) {
 // add notes n objects of one task, from first on, for release.
 func (r *releases) add(first id.Object, n uint32) {
 	r.mu.Lock()
-	if len(r.ids) == cap(r.ids) && len(r.ids) >= releaseBurst*id.ObjectSize {
+	if cap(r.ids)-len(r.ids) < id.ObjectSize && len(r.ids) >= releaseBurst*id.ObjectSize {
 		r.ids = slices.Grow(r.ids, releaseBatch*id.ObjectSize)
 	}
 	t, index := first.Task(), first.Index()

@@ -30,12 +30,12 @@ const (
 type Object struct {
 	s        *Session
 	id       id.Object
-	keep     any // holds the object if this handle does not: a container's handle or a task's scope
-	state    atomic.Uint32
-	ended    atomic.Bool // the context of the task's submission is done; next to state, to fill its padding
-	value    []byte      // encoded Value; immutable once state is stateHere
-	waiters  []*waiter   // guarded by s.mu
-	shared   bool        // one cleanup serves several handles
+	state    atomic.Uint32 // next to id, to fill its padding
+	keep     any           // holds the object if this handle does not: a container's handle or a task's scope
+	ended    *atomic.Bool  // says whether the context of the task's submission is done; nil if it never is
+	value    []byte        // encoded Value; immutable once state is stateHere
+	waiters  []*waiter     // guarded by s.mu
+	shared   bool          // one cleanup serves several handles
 	released atomic.Bool
 	cleanup  runtime.Cleanup
 }
@@ -105,11 +105,11 @@ func (o *Object) Session() *Session { return o.s }
 // Ready reports whether the outcome is known to this process.
 func (o *Object) Ready() bool { return o.state.Load() >= stateReady }
 
-// EndTask records that the context of the task's submission is done, which cancels the task.
-func (o *Object) EndTask() { o.ended.Store(true) }
+// EndWith names the flag that is set when the context of the task's submission is done. Only the submitter calls it, before it shares the handle.
+func (o *Object) EndWith(ended *atomic.Bool) { o.ended = ended }
 
-// TaskEnds reports whether EndTask was called.
-func (o *Object) TaskEnds() bool { return o.ended.Load() }
+// TaskEnds reports whether the context of the task's submission is done, which cancels the task.
+func (o *Object) TaskEnds() bool { return o.ended != nil && o.ended.Load() }
 
 // Blocker is notified when a task is about to wait and when it continues, so that the task can release its CPU while it is blocked.
 type Blocker interface {

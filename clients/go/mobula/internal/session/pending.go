@@ -1,5 +1,7 @@
 package session
 
+import "slices"
+
 // pendingBlock is how many submissions share one block.
 const pendingBlock = 256
 
@@ -85,4 +87,26 @@ func (p *pending) drain(yield func(*Object)) {
 		}
 	}
 	*p = newPending()
+}
+
+// unfinished returns the first result of a submission, or nil if that result is ready.
+func (p *pending) unfinished(sequence uint64) *Object {
+	if o := p.object(sequence, 0); o != nil && !o.Ready() {
+		return o
+	}
+	return nil
+}
+
+// Unfinished returns the first result of a submission, or nil if that result is ready.
+func Unfinished(s *Session, sequence uint64) *Object {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.pending.unfinished(sequence)
+}
+
+// KeepUnfinished removes the submissions whose first results are ready from a list of sequence numbers.
+func KeepUnfinished(s *Session, sequences []uint64) []uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.DeleteFunc(sequences, func(sequence uint64) bool { return s.pending.unfinished(sequence) == nil })
 }

@@ -40,6 +40,9 @@ type Submission struct {
 	// Traceparent, Tracestate and Baggage are the caller's trace context.
 	Traceparent, Tracestate, Baggage string
 
+	// Sequence is set by Submit. It identifies the submission in its session.
+	Sequence uint64
+
 	stream *items // of SubmitStream
 }
 
@@ -145,6 +148,7 @@ func (s *Session) submitLocked(m *mobulav1.Submit, sub *Submission) ([]Object, e
 		return nil, fmt.Errorf("submit %v: %w", sub.TaskID, err)
 	}
 	s.sequence++
+	sub.Sequence = s.sequence
 	objects := s.newObjects(sub.TaskID, 0, max(sub.Returns, 1))
 	s.pending.add(s.sequence, objects)
 	if sub.stream != nil {
