@@ -20,7 +20,6 @@ extra:
     tests/bench/results/README.md: benchmarks/index.md
     tests/bench/results/workloads.md: benchmarks/workloads.md
     tests/bench/results/ai.md: benchmarks/ai.md
-    tests/bench/results/values.md: benchmarks/values.md
     tests/bench/results/python.md: benchmarks/python.md
     tests/bench/results/golang.md: benchmarks/golang.md
     tests/bench/results/typescript.md: benchmarks/typescript.md
@@ -219,7 +218,6 @@ nav:
           - Overview: benchmarks/index.md
           - benchmarks/workloads.md
           - benchmarks/ai.md
-          - benchmarks/values.md
           - benchmarks/python.md
           - benchmarks/golang.md
           - benchmarks/typescript.md

@@ -67,13 +67,13 @@ func allocationsOf(t *testing.T, dir, role string) (total allocations) {
 	return total
 }
 
-// The limits include the allocations of reads and writes, of which a machine with many cores makes more.
+// The limits leave room for reads, writes and growing tables, whose share varies between runs.
 func TestAllocations(t *testing.T) {
-	limits := map[string]allocations{"driver": {5, 350}, "node": {5, 550}, "worker": {5, 700}}
+	limits := map[string]allocations{"driver": {5, 500}, "node": {5, 750}, "worker": {5, 700}}
 	dir := t.TempDir()
 	t.Setenv(countersVariable, dir)
 	defer serveCounter(dir, "driver").Close()
-	ctx, stop, err := mobula.Init(context.Background(), mobula.WithCPUs(cpus)) //nolint:usetesting // A call that can be cancelled also needs a weak pointer.
+	ctx, stop, err := mobula.Init(t.Context(), mobula.WithCPUs(cpus))
 	if err != nil {
 		t.Fatal(err)
 	}

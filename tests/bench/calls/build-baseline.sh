@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the programs of this suite with the runtime of commit bc73409, into bin/bench/baseline. It needs the repository's history.
+# Builds the programs that measure the path of a call with the runtime of commit bc73409, into bin/bench/baseline. It needs the repository's history.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 output=$PWD/bin/bench/baseline/

@@ -52,6 +52,8 @@ func main() {
 }
 
 func measure(ctx context.Context, names []string) error {
+	ctx, cancel := context.WithCancel(ctx) // The calls of most programs can be cancelled, which has a cost.
+	defer cancel()
 	ctx, stop, err := mobula.Init(ctx, mobula.WithCPUs(cpus))
 	if err != nil {
 		return err
@@ -102,7 +104,7 @@ func (c emptyCase) record(batch func() error) error {
 		}
 		each = time.Since(start).Seconds() * 1e6 / float64(calls)
 	}
-	return sample.Record(sample.Cell{Table: "times", Case: c.title, Column: sample.System(), Unit: "µs", Values: []float64{each}})
+	return sample.Record(sample.Cell{Table: "path", Case: c.title, Column: sample.System(), Unit: "µs", Values: []float64{each}})
 }
 
 // measureShortTasks records the speed of short tasks, as a share of the speed of one CPU without Mobula times the number of CPUs.

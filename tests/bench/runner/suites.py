@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 import sys
+from dataclasses import replace
 
 from sample import BUILT, ROOT
 
@@ -59,12 +60,21 @@ def ai() -> list[Step]:
     ]
 
 
-def calls() -> list[Step]:
+def large_values() -> list[Step]:
+    steps = [script(system, f"ai/large_values.py {call}", 2) for call in ("parameter_server", "shuffle", "frames") for system in ("Mobula", "Ray")]
+    return [replace(step, name=f"values: {step.name}") for step in steps]
+
+
+def call_path() -> list[Step]:
     builds, rounds = {"Mobula": BUILT, "bc73409": BUILT / "baseline"}, 5
     programs = {"calls": "tasks calls task call short", "simulation": "lock"}
     return [
-        *(Step(system, cases, [str(built / name), *cases.split()], rounds) for name, cases in programs.items() for system, built in builds.items()),
-        Step("The limit", "frames", [str(BUILT / "calls"), "limit"], rounds),
+        *(
+            Step(system, f"path: {cases}", [str(built / name), *cases.split()], rounds)
+            for name, cases in programs.items()
+            for system, built in builds.items()
+        ),
+        Step("The limit", "path: frames", [str(BUILT / "calls"), "limit"], rounds),
     ]
 
 
@@ -78,20 +88,15 @@ def scaling() -> list[Step]:
 
 SUITES = {
     "workloads": Suite(workloads(), ["ray", "distributed", "frisky"], [go_build("workloads"), "make portable-build"]),
-    "ai": Suite(ai(), ["ray", "frisky", "torchmonarch", "torch"]),
-    "values": Suite(
-        [script(system, f"values/measure.py {call}", 2) for call in ("parameter_server", "shuffle", "frames") for system in ("Mobula", "Ray")],
-        ["ray", "numpy", "pandas", "pyarrow"],
-    ),
+    "ai": Suite([*ai(), *large_values()], ["ray", "frisky", "torchmonarch", "torch", "numpy", "pandas", "pyarrow"]),
     "python": Suite(
         [script(system, f"python/measure.py {call}") for call in ("one_node", "four_nodes", "new_processes") for system in ("Mobula", "Ray")],
         ["ray", "numpy"],
     ),
     "golang": Suite(
-        [Step("Mobula in Go", "all cases", ["env", "-C", str(ROOT), str(BUILT / "golang"), "-mobula", str(ROOT / "bin/mobula")])],
-        build=[go_build("golang")],
+        [Step("Mobula in Go", "all cases", ["env", "-C", str(ROOT), str(BUILT / "golang"), "-mobula", str(ROOT / "bin/mobula")]), *call_path()],
+        build=[*map(go_build, ("golang", "calls", "simulation")), "tests/bench/calls/build-baseline.sh"],
     ),
-    "calls": Suite(calls(), build=[go_build("calls"), go_build("simulation"), "tests/bench/calls/build-baseline.sh"]),
     "typescript": Suite(
         [
             Step("Mobula", "calls from Node.js", ["node", str(ROOT / "clients/typescript/bench/calls.js"), str(BUILT / "actors")]),

@@ -63,7 +63,7 @@ def repeat(title: str, values: int, work: Callable[[], Any], is_right: Callable[
             raise AssertionError(f"wrong result: {title}")
         del result
         case = f"{title}, {run} run"
-        record("times", case, "s", seconds)
+        record("values", case, "s", seconds)
         record("faults", case, "", sum(count - before.get(pid, 0) for pid, count in after.items()) / values)
 
 
