@@ -45,7 +45,8 @@ var clockStart = time.Now()
 func (w *Worker) run(c *call) {
 	o, _ := outcomes.Get().(*outcome)
 	o.err = errGoexit // stays unless invoke replaces it
-	defer w.finish(c, o, time.Since(clockStart))
+	started := time.Since(clockStart)
+	defer w.finish(c, o, started)
 	w.invoke(c, o)
 }
 
