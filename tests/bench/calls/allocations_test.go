@@ -72,7 +72,7 @@ func TestAllocations(t *testing.T) {
 	limits := map[string]allocations{"driver": {5, 500}, "node": {5, 750}, "worker": {5, 700}}
 	dir := t.TempDir()
 	t.Setenv(countersVariable, dir)
-	defer serveCounter(dir, "driver").Close()
+	defer serveCounter(dir, "driver").Close() //nolint:errcheck // It only stops the counter.
 	ctx, stop, err := mobula.Init(t.Context(), mobula.WithCPUs(cpus))
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"time"
 
@@ -126,16 +127,13 @@ func measureShortTasks(ctx context.Context) error {
 	return sample.Record(sample.Cell{Table: "short", Case: "50,000 tasks of 20 µs", Column: sample.System(), Unit: "%", Values: []float64{share}})
 }
 
-// computed keeps the compiler from removing the work that stepsFor times.
-var computed int
-
 // stepsFor returns how many steps Compute takes in a time, in the fastest of several trials.
 func stepsFor(length time.Duration) int {
 	const steps = 500_000
 	best := time.Hour
 	for range 50 {
 		start := time.Now()
-		computed += Compute(steps)
+		runtime.KeepAlive(Compute(steps)) // Otherwise the compiler would remove the work.
 		best = min(best, time.Since(start))
 	}
 	return int(steps * length / best)
