@@ -48,7 +48,7 @@ type extras struct {
 	adopted  map[uint32]*ownership.Object // result objects that existed here before a peer forwarded the task; they replace first and more
 }
 
-// begin completes the record of a task that has only its spec.
+// begin sets the fields that every new task needs.
 func (t *task) begin(tid id.Task, tmpl *template, from *session, now int64) {
 	t.first.ID, t.tmpl, t.from, t.submitted = tid.Object(0), tmpl, from, now
 	t.Sched.Record = t

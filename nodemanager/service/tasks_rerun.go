@@ -10,12 +10,8 @@ import (
 
 // newRestart creates the constructor of an actor's next incarnation. The caller schedules it.
 func (ts *taskTable) newRestart(a *actor) *task {
-	t := &task{
-		first: ownership.Object{ID: a.id.Object(0), CallSite: a.creation.first.CallSite}, tmpl: a.tmpl, from: a.creation.from,
-		submitted: ts.loop.now(), parent: a.creation.parent,
-	}
-	t.Init(&a.tmpl.lifecycle)
-	t.Sched.Record = t
+	t := &task{first: ownership.Object{CallSite: a.creation.first.CallSite}, parent: a.creation.parent}
+	t.begin(a.id, a.tmpl, a.creation.from, ts.loop.now())
 	t.raw, t.refs, t.Args = a.restartSpec()
 	for _, r := range t.refs {
 		ts.dir.Retain(r)
@@ -31,11 +27,10 @@ func (ts *taskTable) newRestart(a *actor) *task {
 
 // newReconstruction creates a reconstruction of a task from its lineage. The caller schedules it.
 func (ts *taskTable) newReconstruction(t *task) *task {
-	run := &task{first: ownership.Object{ID: t.first.ID, CallSite: t.first.CallSite}, tmpl: t.tmpl, from: t.from, submitted: ts.loop.now()}
+	run := &task{first: ownership.Object{CallSite: t.first.CallSite}}
+	run.begin(t.id(), t.tmpl, t.from, ts.loop.now())
 	lineage := t.recovery().Resubmit(run)
 	run.raw, run.refs, run.Args = lineage.Spec, slices.Clone(lineage.Refs), lineage.Args
-	run.Sched.Record = run
-	run.Init(&t.tmpl.lifecycle)
 	run.extend().name = t.displayName()
 	run.SetAttempt(lineage.Attempt)
 	run.SetRetries(lineage.Retries)
