@@ -92,6 +92,7 @@ func (w *Worker) finish(c *call, o *outcome, started time.Duration) {
 	if err := w.rt.Session.Send(mobulav1.FrameKind_FRAME_KIND_DONE, done); err != nil {
 		w.tooLarge(c, done, err)
 	}
+	runtime.KeepAlive(o) // otherwise the refs in the results might be released before they are sent
 	if done.ExitWorker {
 		w.flush()
 		w.exitOnce.Do(func() { close(w.exit) })
@@ -99,7 +100,6 @@ func (w *Worker) finish(c *call, o *outcome, started time.Duration) {
 		w.rt.Session.Kick()
 	}
 	c.recycle(o)
-	runtime.KeepAlive(o) // otherwise the refs in the results might be released before they are sent
 }
 
 // tooLarge replaces an outcome that does not fit a frame with an error that says so.
