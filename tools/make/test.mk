@@ -38,10 +38,11 @@ NODE_TEST = $(ALONE) $(WITH_BINARY) MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" J
 
 # The tests themselves run with the usual garbage collector, and use bin/mobula instead of linking their own. Without the GORACE option,
 # every process that has the race detector sleeps for a second when it exits. The packages that only drive other processes compile a third
-# faster without inlining and debug information.
+# faster without inlining and debug information. The test of allocations needs inlining, as a user's program has it.
 GO_TEST = $(ALONE) MOBULA_TEST_BINARY="$(CURDIR)/bin/mobula" GORACE=atexit_sleep_ms=0 $(NODE_OFFLINE) $(FAST_GO) $(FAST_LINK) \
   gotestsum --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped --junitfile $(REPORT) -- \
-  $(CACHED_LINK) -count=1 -exec 'env GOGC=100' -vet=off -timeout 20m $(foreach p,./tests/... ./cmd/mobula,-gcflags='$(p)=-l -dwarf=false')
+  $(CACHED_LINK) -count=1 -exec 'env GOGC=100' -vet=off -timeout 20m $(foreach p,./tests/... ./cmd/mobula,-gcflags='$(p)=-l -dwarf=false') \
+  -gcflags='./tests/bench/calls=-dwarf=false'
 GO_LONG_TEST = $(LONG) $(GO_TEST)
 GO_TEST_NEEDS := python typescript .bin/gotestsum.built
 go-test tools-test race-test types-test stress: export GO_BUILD = go build
