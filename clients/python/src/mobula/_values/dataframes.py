@@ -8,8 +8,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from mobula._values import arrow
-
 _BYTES_MIN = 64 << 10
 """Copying a smaller column is faster than avoiding the copy."""
 
@@ -19,6 +17,8 @@ def reduce_column(column: Any) -> Any:
     chunks = vars(column).get("_pa_array")
     if chunks is None or chunks.num_chunks != 1 or chunks.get_total_buffer_size() < _BYTES_MIN:
         return NotImplemented
+    from mobula._values import arrow
+
     chunk = chunks.chunk(0)
     if not arrow.is_whole(chunk):
         return NotImplemented  # The copy removes the rows around a slice.
