@@ -9,7 +9,7 @@ import (
 // Release is the version of Mobula. `make generate` copies it into the packages of the other languages.
 //
 // Nodes assume that all servers of their own release apply a command in the same way. So raise it when a command gains a field.
-const Release = "0.2.0"
+const Release = "0.3.0"
 
 const (
 	modulePath = "github.com/mobula-dev/mobula"
