@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import atexit
 import os
 import signal
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -34,6 +36,9 @@ def drain(cluster: Cluster, node: ClusterNode, *flags: str) -> subprocess.Comple
 class Far:
     def pid(self) -> int:
         return os.getpid()
+
+    def exit_slowly(self) -> None:
+        atexit.register(time.sleep, 0.5)
 
 
 @mobula.remote(num_cpus=0, resources={"far": 1})
@@ -89,3 +94,19 @@ def test_no_call_is_lost_when_an_actor_moves(cluster: Cluster) -> None:
             answers += mobula.get([actor.pid.remote() for _ in range(100)])
         assert drained.result().returncode == 0, drained.result().stderr
     assert len(set(answers)) == 2
+
+
+def test_actors_that_stop_with_their_node_name_it_as_the_cause(cluster: Cluster) -> None:
+    node = cluster.add_node(num_cpus=1, resources={"far": 3})
+
+    @mobula.remote(num_cpus=0, resources={"far": 1})
+    def create():
+        return Far.remote()
+
+    actors = [Far.remote(), mobula.get(create.remote()), Far.options(name="named").remote()]
+    mobula.get([actor.exit_slowly.remote() for actor in actors])  # The node's records then have time to reach the control plane.
+    drain(cluster, node, "--timeout=1ms", "--force")
+    eventually(lambda: [row.state for row in state.list_actors()] == ["DEAD"] * 3)
+    for actor in actors:
+        with pytest.raises(mobula.exceptions.ActorDiedError, match=node.node_id):
+            mobula.get(actor.pid.remote())
