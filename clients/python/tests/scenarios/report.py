@@ -87,7 +87,7 @@ def scenarios() -> list[Scenario]:
 def run_python(rows: list[Scenario]) -> dict[str, str]:
     """Returns the outcomes by the names of tests. One that was skipped has failed."""
     with tempfile.NamedTemporaryFile() as results:
-        command = [sys.executable, "-m", "pytest", "-q", "--tb=short", f"--junitxml={results.name}", *sorted(row.test for row in rows)]
+        command = [sys.executable, "-m", "pytest", "-q", "--tb=short", "-m", "", f"--junitxml={results.name}", *sorted(row.test for row in rows)]
         subprocess.run(command, cwd=ROOT, env=os.environ | {"MOBULA_SCENARIOS": "1"})
         cases = ElementTree.parse(results.name).iter("testcase")
     outcomes: dict[str, str] = {}
@@ -102,9 +102,8 @@ def run_python(rows: list[Scenario]) -> dict[str, str]:
 def run_go(rows: list[Scenario]) -> dict[str, str]:
     """Returns the outcomes of the tests that pass, by their names."""
     names, packages = "|".join(row.name for row in rows), sorted({f"./{row.place}" for row in rows})
-    done = subprocess.run(
-        ["go", "test", "-json", "-count=1", "-p=1", "-vet=off", f"-run=^({names})$", *packages], cwd=ROOT, stdout=subprocess.PIPE, text=True
-    )
+    command = ["go", "test", "-json", "-count=1", "-p=1", "-vet=off", f"-run=^({names})$", *packages]
+    done = subprocess.run(command, cwd=ROOT, env=os.environ | {"MOBULA_TEST_LONG": "1"}, stdout=subprocess.PIPE, text=True)
     events = [json.loads(line) for line in done.stdout.splitlines()]
     if done.returncode:
         print("".join(event.get("Output", "") for event in events))
@@ -142,7 +141,10 @@ def main(wanted: tuple[str, ...]) -> int:
         outcomes |= run_go(in_go)
     outcomes = {row.name: "not run" for row in rows} | recorded() | outcomes
     PAGE.write_text(page(rows, outcomes))
-    return int("fails" in outcomes.values())
+    failed = [row for row in rows if outcomes[row.name] == "fails"]
+    for row in failed:
+        print(f"{row.id} has failed, or did not run: {row.test}")
+    return int(bool(failed))
 
 
 if __name__ == "__main__":
