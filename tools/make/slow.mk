@@ -89,7 +89,8 @@ NETWORK_plain := ''
 NETWORK_cut := '$(CURDIR)/bin/cutproxy -cut-every 300ms -cut-bytes 8000000 -delay 1ms'
 
 remote-test-python-%: python typescript cutproxy ## Run the Python tests with remote drivers. % is plain, or cut for a connection that is cut and delayed.
-	@$(call pytest-in,.venv,PYTHONPATH=tests/remote) -p through_gateway --network=$(or $(NETWORK_$*),$(error there is no target $@)) $(SHORT_CORE)
+	@$(call pytest-in,.venv,PYTHONPATH=tests/remote) -p through_gateway --network=$(or $(NETWORK_$*),$(error there is no target $@)) \
+	  $(PARALLEL) $(SHORT_CORE)
 
 .PHONY: remote-test-go
 remote-test-go: $(GO_TEST_NEEDS) ## Run the Go tests in both ways. tests/integration/testdata/not-remote.txt lists the tests that are left out.
@@ -166,7 +167,7 @@ gvisor-test: python typescript .bin/gvisor.built ## Run programs under gVisor. I
 
 # Each of the older interpreters also covers one variation of the client, which saves three runs of the suite.
 # The tests that a variation leaves out then run without it, so that every interpreter runs every test.
-VARIATION_3.11 = MOBULA_PURE_PYTHON=1 $(PYTEST) $(PARALLEL)
+VARIATION_3.11 = MOBULA_PURE_PYTHON=1 $(PYTEST)
 VARIATION_3.12 = PYTHONPATH=tests/remote $(PYTEST) -p through_gateway --network=$(NETWORK_plain)
 VARIATION_3.13 = PYTHONPATH=tests/remote $(PYTEST) -p through_gateway --network=$(NETWORK_cut)
 LEFT_OUT_3.11 = $(PYTEST) -m 'check and not slow'
@@ -175,7 +176,7 @@ LEFT_OUT_3.13 = $(LEFT_OUT_3.12)
 conda-pytest = $(FAST_LINK) tools/conda-test.sh suite $*
 
 conda-suite-%: python typescript cutproxy ## Run the Python tests on conda-forge's Python %: 3.11 without the C extension, 3.12 with remote drivers, 3.13 with their connections cut, 3.14 or 3.15.
-	@$(if $(VARIATION_$*),$(conda-pytest) $(VARIATION_$*) $(SHORT_CORE))
+	@$(if $(VARIATION_$*),$(conda-pytest) $(VARIATION_$*) $(PARALLEL) $(SHORT_CORE))
 	@$(conda-pytest) $(or $(LEFT_OUT_$*),$(PYTEST) -m 'not slow') $(PARALLEL) $(CORE_ONLY)
 
 .PHONY: debian-python-test

@@ -109,7 +109,7 @@ def test_a_value_that_is_larger_than_the_store_goes_to_disk():
 def test_without_a_place_on_disk_a_full_store_is_an_error_that_says_who_holds_what():
     mobula.shutdown()
     mobula.init(num_cpus=1, object_store_memory=STORE, _system_config={"automatic_object_spilling_enabled": False})
-    with pytest.raises(mobula.exceptions.ObjectStoreFullError, match=r"session 1: holds 2\d\.\d MiB(.|\n)*put at .*test_spilling.py"):
+    with pytest.raises(mobula.exceptions.ObjectStoreFullError, match=r"session \d: holds 2\d\.\d MiB(.|\n)*put at .*test_spilling.py"):
         [mobula.put(numbered(i)) for i in range(12)]
 
 

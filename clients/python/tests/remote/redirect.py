@@ -7,6 +7,7 @@ variables and import path, as tests expect. drivers/test_remote_driver.py has th
 from __future__ import annotations
 
 import _thread
+import functools
 import importlib
 import json
 import os
@@ -145,8 +146,9 @@ def _interrupts_postponed() -> Iterator[None]:
             _thread.start_new_thread(interrupt, (delay,))  # Thread.start waits for the thread, and must not be interrupted then.
 
 
+@functools.cache
 def install() -> None:
-    """Changes ``init`` and ``Cluster`` in this process."""
+    """Changes ``init`` and ``Cluster`` in this process, once."""
     from mobula import cluster_utils
 
     open_session, make_remote_hello = init._open, hello.make_remote_hello

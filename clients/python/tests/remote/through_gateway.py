@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import fnmatch
 import os
+import shutil
 import sys
 import tempfile
+from collections.abc import Generator
 from pathlib import Path
 
 import pytest
@@ -15,6 +17,7 @@ from not_remote import NOT_REMOTE
 from mobula._session.process import process
 
 _HERE = Path(__file__).parent
+_REMOTE = "remote driver"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -26,9 +29,14 @@ def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("not_remote"):
         return
     config.pluginmanager.register(_Counter())
-    record = tempfile.NamedTemporaryFile(prefix="mobula-record-")
-    config.add_cleanup(record.close)
-    os.environ.update({redirect.NETWORK: config.getoption("network"), redirect.RECORD: record.name, "MOBULA_PYTHON": sys.executable})
+    if hasattr(config, "workerinput"):  # Each process of a parallel run has its own record, in the folder of the main process.
+        folder = Path(os.environ[redirect.RECORD]).parent
+    else:
+        folder = Path(tempfile.mkdtemp(prefix="mobula-records-"))
+        config.add_cleanup(lambda: shutil.rmtree(folder, ignore_errors=True))
+    record = folder / str(os.getpid())
+    record.touch()
+    os.environ.update({redirect.NETWORK: config.getoption("network"), redirect.RECORD: str(record), "MOBULA_PYTHON": sys.executable})
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [str(_HERE), os.environ.get("PYTHONPATH")]))
     redirect.install()
 
@@ -46,10 +54,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = [item for item in items if item not in left_out]
 
 
-def _recorded() -> list[str]:
-    return Path(os.environ[redirect.RECORD]).read_text().split()
-
-
 class _Counter:
     """Counts the tests that pass with a remote driver. The run fails if there is none, because the redirection then has no effect."""
 
@@ -57,19 +61,28 @@ class _Counter:
         self._remote_tests: set[str] = set()
         self._sessions_before = 0
 
-    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        sessions = _recorded().count("session")
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(self) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+        report = yield
+        sessions = Path(os.environ[redirect.RECORD]).read_text().split().count("session")
         if report.when == "call" and report.passed and (sessions > self._sessions_before or getattr(process.session, "gateway", "")):
-            self._remote_tests.add(report.nodeid)
+            report.user_properties.append((_REMOTE, True))
         if report.when == "teardown":
             self._sessions_before = sessions
+        return report
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if _REMOTE in dict(report.user_properties):
+            self._remote_tests.add(report.nodeid)
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        if hasattr(session.config, "workerinput"):
+            return
         if session.exitstatus == pytest.ExitCode.OK and not self._remote_tests and not session.config.getoption("collectonly"):
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
-        lines = _recorded()
+        lines = [line for record in Path(os.environ[redirect.RECORD]).parent.iterdir() for line in record.read_text().split()]
         cuts = sum(int(line) for line in lines if line.isdigit())
         passed = len(self._remote_tests)
         terminalreporter.write_line(f"{passed} tests passed with a remote driver, in {lines.count('session')} sessions with {cuts} cuts")
