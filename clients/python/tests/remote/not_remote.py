@@ -28,6 +28,9 @@ NOT_REMOTE = {
     "It expects init to return a server's address. A remote driver gets the gateway's address, because it can reach no other.": [
         "cluster/test_cluster_addresses.py::test_init_returns_that_address",
     ],
+    "It reads the node's logs in the session's directory, which belongs to the relay.": [
+        "workers/test_runtime_env_sources.py::test_no_listing_and_no_log_shows_a_login",
+    ],
     "It fills a segment, and a remote driver has none.": ["drivers/test_platform.py::test_a_value_that_does_not_fit_releases_its_segment"],
     "It limits the process whose pid the session reports, which is the relay.": ["util/test_util_state_logs.py::test_a_full_disk_stops_no_worker"],
     "It expects the watchdog to name a stopped node. A remote driver has no watchdog, because its relay reports a silent node.": [
