@@ -98,13 +98,23 @@ class Late:
         while not os.path.exists(path):
             time.sleep(0.05)
 
-Late.options(name="late", lifetime="detached").remote(sys.argv[1])
+    def answer(self):
+        return "alive"
+
+Late.options(name="late", namespace="test", lifetime="detached").remote(sys.argv[1])
 time.sleep(1000)
+"""
+CALL_AND_KILL = """
+import mobula
+
+late = mobula.get_actor("late", namespace="test")
+print(mobula.get(late.answer.remote()))
+mobula.kill(late)
 """
 
 
 @slow
-def test_a_detached_actor_that_starts_after_the_death_of_its_owner_keeps_no_resources(group: Nodes, tmp_path: Path) -> None:
+def test_a_detached_actor_that_starts_after_the_death_of_its_owner_lives_until_it_is_killed(group: Nodes, tmp_path: Path) -> None:
     head = group.start("head", "up", "--listen", "127.0.0.1", "--resource", "far=1")
     owner, client = group.start("owner", *head.join_arguments()), client_of(head)
     (tmp_path / "main.py").write_text(LATE)
@@ -113,6 +123,8 @@ def test_a_detached_actor_that_starts_after_the_death_of_its_owner_keeps_no_reso
     owner.kill()
     finish(client, creator)
     (tmp_path / "go").touch()
+    (tmp_path / "call.py").write_text(CALL_AND_KILL)
+    assert "alive" in output_of(client, f"python {tmp_path}/call.py").splitlines()
     assert output_of(client, "echo free", **FAR) == "free\n"
 
 
