@@ -5,7 +5,7 @@ NOT_PORTABLE = {
         "workers/test_zygote.py", "workers/test_preload.py", "workers/test_slow_imports.py",
         "workers/test_runtime_env.py::test_workers_can_be_started_anew", "drivers/test_first_program.py::*_has_its_traceback?zygote *",
         "drivers/test_first_program.py::test_programs_run_on_a_*_without_pidfd_open*",
-        "workers/test_devices.py::test_each_set_of_devices_has_one_zygote",
+        "workers/test_devices.py::test_each_set_of_devices_has_one_zygote", "oracles/test_like_fresh_processes.py::test_preloaded_packages_*",
     ],
     "They put nodes into namespaces that stand for other machines. This back end serves one machine.": [
         "random_programs/test_random_programs.py", "cluster/test_advertised_address.py", "scenarios/*", "hosts/*",
