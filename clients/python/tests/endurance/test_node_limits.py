@@ -123,8 +123,8 @@ def keep_five_gigabytes(kind: str) -> None:
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_program_keeps_five_gigabytes_of_small_values_with_a_store_of_one(kind: str) -> None:
-    program = f"import test_node_limits as t; t.keep_five_gigabytes({kind!r})"
-    driver, node = map(int, subprocess.check_output([sys.executable, "-c", program], cwd=Path(__file__).parent).split())
+    program = f"import endurance.test_node_limits as t; t.keep_five_gigabytes({kind!r})"
+    driver, node = map(int, subprocess.check_output([sys.executable, "-c", program], cwd=Path(__file__).parents[1]).split())
     print(f"{kind}: the driver used {driver} MB, and the node {node} MB with its store")
     assert driver < 800
     assert node < 2200
