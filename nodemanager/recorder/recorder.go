@@ -149,7 +149,8 @@ func (r *Recorder) TimeoutError() *mobulav1.ErrorValue {
 	return e
 }
 
-// Flush waits until the outcome of every command that was queued before the call is known.
+// Flush waits until the outcome of every command that was queued before the call is known. If ctx is done first, the error also says why
+// the last attempt has failed.
 func (r *Recorder) Flush(ctx context.Context) error {
 	r.loop.Lock()
 	if r.committed == r.queued {
@@ -163,6 +164,11 @@ func (r *Recorder) Flush(ctx context.Context) error {
 	case <-w.reached:
 		return nil
 	case <-ctx.Done():
+		r.loop.Lock()
+		defer r.loop.Unlock()
+		if r.lastError != "" {
+			return fmt.Errorf("%w: %s", ctx.Err(), r.lastError)
+		}
 		return ctx.Err()
 	}
 }

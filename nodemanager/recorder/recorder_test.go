@@ -2,6 +2,7 @@ package recorder
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"strings"
@@ -108,6 +109,20 @@ func TestApplyReportsWhyTheControlPlaneDidNotAnswer(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFlushReportsWhyTheControlPlaneDidNotAnswer(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r, _ := newRecorder(t, status.Error(codes.Unavailable, "no majority"))
+		r.Record(new(mobulav1.Command), nil)
+		go r.Run()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Microsecond)
+		defer cancel()
+		if err := r.Flush(ctx); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no majority") {
+			t.Errorf("the error is %v", err)
+		}
+	})
 }
 
 func TestAFullQueueDropsOnlyNotes(t *testing.T) {
