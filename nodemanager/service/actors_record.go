@@ -103,11 +103,12 @@ func (ab *actorTable) recordDeath(a *actor, cause *mobulav1.ErrorValue, final bo
 	if (a.job.Ended() || a.job.Driverless()) && !a.OutlivesDriver() {
 		return // The control plane marked the actor dead when the job ended.
 	}
-	if ab.loop.closing() && (a.lineage.hasRecord || keepsDetached(ab.shared) && a.detached()) {
-		return // A new owner or the actor's node takes over. Otherwise the actor is marked dead together with this node.
-	}
-	if ab.loop.closing() && ab.cfg.Network != nil && !a.killed {
-		return // The shutdown drops the peers' handles and stops the workers, but the real cause is the exit of this node.
+	if ab.loop.closing() {
+		maySurvive := a.lineage.hasRecord || keepsDetached(ab.shared) && a.detached()
+		stopsWithNode := ab.cfg.Network != nil && !a.killed // Its cause only says that the shutdown dropped handles or stopped workers.
+		if maySurvive || stopsWithNode {
+			return // A new owner or the actor's node takes over. Otherwise the actor is marked dead together with this node.
+		}
 	}
 	kind := a.takeCauseKind(final)
 	c := &mobulav1.Command{Kind: &mobulav1.Command_MarkActorDead{MarkActorDead: &mobulav1.MarkActorDead{
