@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/wire"
 )
 
 // answerMax is the largest response that a client accepts: a list of 10,000 rows whose texts all have the maximum length.
@@ -84,7 +85,7 @@ type Client struct {
 func Dial(ctx context.Context, address string) (*Client, error) {
 	dir := DirOf(address)
 	socket := filepath.Join(dir, apiSocketName)
-	probe, err := new(net.Dialer).DialContext(ctx, "unix", socket)
+	probe, err := wire.Dial(ctx, socket)
 	if err != nil {
 		if op, ok := errors.AsType[*net.OpError](err); ok {
 			err = op.Err
@@ -148,7 +149,11 @@ func connect(socket string, token []byte, options ...grpc.DialOption) (*grpc.Cli
 	// The target is not a host name: the dialer knows the socket, and no proxy is involved.
 	return grpc.NewClient("passthrough:///node", append(options,
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", socket)
+			conn, err := wire.Dial(ctx, socket)
+			if err != nil {
+				return nil, err
+			}
+			return conn, nil
 		}),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // The server checks the peer of the Unix socket.
 		grpc.WithPerRPCCredentials(bearer{tokenKey: "Bearer " + hex.EncodeToString(token)}),

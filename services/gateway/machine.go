@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -51,7 +50,7 @@ func (m *machine) open(ctx context.Context, remote *mobulav1.Hello) (*wire.Conn,
 			return nil, err
 		}
 	}
-	socket, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(m.nodeDir, "node.sock"))
+	socket, err := wire.Dial(ctx, filepath.Join(m.nodeDir, "node.sock"))
 	if err != nil {
 		_ = program.Close() // It may be nil, and was only read.
 		return nil, err

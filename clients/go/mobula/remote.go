@@ -3,7 +3,6 @@ package mobula
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -12,6 +11,7 @@ import (
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/executable"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 	"github.com/mobula-dev/mobula/internal/platform"
+	"github.com/mobula-dev/mobula/internal/wire"
 )
 
 // WithWorkerExecutable makes the job's workers run the executable at path, which must be a build of this program for the nodes' system.
@@ -65,7 +65,7 @@ func dialRelay(ctx context.Context, c *initConfig, cfg session.Config) (_ *sessi
 	if err := c.sendWorkingDir(cfg.Hello, c.relay.Dir); err != nil {
 		return nil, err
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(c.relay.Dir, "node.sock"))
+	conn, err := wire.Dial(ctx, filepath.Join(c.relay.Dir, "node.sock"))
 	if err != nil {
 		return nil, fmt.Errorf("connect to the relay: %w", err)
 	}

@@ -51,6 +51,8 @@ export interface NodeSettings {
 
 const START_MS = 60_000; // it allows for an overloaded machine; a node that exits is noticed at once
 const LOOKUP_MS = 60_000;
+const DIAL_MS = 60_000;
+const DIAL_RETRY_MS = 10;
 const END_MS = 15_000; // it allows for an overloaded machine
 /** A node with a history directory first writes the final record of its job. */
 const RECORDING_END_MS = 25_000;
@@ -94,6 +96,18 @@ function lookUp(address: string, flags: readonly string[] = []): Promise<string>
   });
 }
 
+/** Connects to a Unix socket, and retries while its listen backlog is full. */
+async function dial(path: string): Promise<Socket> {
+  const deadline = performance.now() + DIAL_MS;
+  for (;;) {
+    const socket = connect(path);
+    const error = await new Promise<NodeJS.ErrnoException | undefined>((resolve) => socket.once("connect", resolve).once("error", resolve));
+    if (!error) return socket;
+    if (error.code !== "EAGAIN" || performance.now() > deadline) throw error;
+    await new Promise((resolve) => setTimeout(resolve, DIAL_RETRY_MS));
+  }
+}
+
 /** Connects to a running node by its directory, its socket, the host:port of its cluster, or "auto". */
 export async function joinNode(address: string, prepare?: Prepare): Promise<Connection> {
   const path = needsLookup(address) ? await lookUp(address) : address.replace(/^unix:/, "");
@@ -101,8 +115,7 @@ export async function joinNode(address: string, prepare?: Prepare): Promise<Conn
   if (existsSync(join(directory, "token"))) prepare?.(directory);
   try {
     const secret = Buffer.from(readFileSync(join(directory, "token"), "ascii").trim(), "hex");
-    const socket = connect(join(directory, "node.sock"));
-    await new Promise<void>((resolve, reject) => socket.once("connect", resolve).once("error", reject));
+    const socket = await dial(join(directory, "node.sock"));
     return { socket, secret, owned: false, ended: async () => {} };
   } catch (cause) {
     throw new MobulaError("UNAVAILABLE", `no node runs at ${address}`, {

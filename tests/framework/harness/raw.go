@@ -30,7 +30,7 @@ func Connect(t *testing.T, node *Node) *Raw {
 	if err != nil {
 		t.Fatal(err)
 	}
-	nc, err := net.DialUnix("unix", nil, &net.UnixAddr{Net: "unix", Name: socket})
+	nc, err := wire.Dial(t.Context(), socket)
 	if err != nil {
 		t.Fatal(err)
 	}

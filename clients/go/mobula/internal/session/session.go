@@ -110,8 +110,7 @@ func (e *RefusedError) Error() string { return "session refused: " + e.Value.Get
 func Dial(ctx context.Context, path string, cfg Config) (*Session, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	var d net.Dialer
-	nc, err := d.DialContext(ctx, "unix", path)
+	nc, err := wire.Dial(ctx, path)
 	if err != nil {
 		return nil, fmt.Errorf("connect to node at %s: %w", path, err)
 	}

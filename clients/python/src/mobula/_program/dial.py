@@ -212,8 +212,11 @@ def _answers(directory: str) -> bool:
     if not os.path.exists(path):
         return False
     with socket.socket(socket.AF_UNIX) as probe:
+        probe.setblocking(False)
         try:
             probe.connect(path)
+        except BlockingIOError:
+            return True  # the node runs, but its listen backlog is full
         except OSError:
             return False
     return True

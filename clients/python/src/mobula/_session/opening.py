@@ -14,10 +14,22 @@ from mobula._wire.conn import Conn
 from mobula._wire.frames import Broken, frame
 
 HANDSHAKE_SECONDS = 60.0  # it allows for an overloaded machine
+_RETRY_SECONDS = 0.01
 
 
 def connect(path: str) -> socket.socket:
-    """Connects to the node's Unix socket at path. Raises OSError."""
+    """Connects to the node's Unix socket at path, and retries while its listen backlog is full. Raises OSError."""
+    deadline = time.monotonic() + HANDSHAKE_SECONDS
+    while True:
+        try:
+            return _connect_once(path)
+        except BlockingIOError as e:
+            if time.monotonic() > deadline:
+                raise ConnectionError(f"the node did not accept a connection within {HANDSHAKE_SECONDS:g} s") from e
+        time.sleep(_RETRY_SECONDS)
+
+
+def _connect_once(path: str) -> socket.socket:
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         sock.settimeout(HANDSHAKE_SECONDS)
