@@ -226,7 +226,8 @@ func (s *Scheduler) contested(c *Class) bool {
 				continue
 			}
 			if s.fits(d) {
-				if d.atLimit && s.atWorkerLimit() && c.spec.Kind == Isolated {
+				takesWorker := d.group == c.group && !c.group.devices && d.outranks(c)
+				if c.spec.Kind == Isolated && (takesWorker || d.atLimit && s.atWorkerLimit()) {
 					return true
 				}
 				continue // d waits for a starting worker, not for this lane

@@ -132,3 +132,21 @@ func TestALargeTaskStartsBesideBacklogsOfDifferentShapes(t *testing.T) {
 		}
 	}
 }
+
+func TestAHigherTaskTakesTheWorkerOfABacklogWhileNoOtherIsReady(t *testing.T) {
+	t.Parallel()
+	m := newSim(t, Config{}, cpus(2))
+	m.checks = true
+	m.refuse = func(start int) bool { return start > 1 }
+	low := m.jobClass(0, 1)
+	for range 100 {
+		m.submit(low, time.Millisecond)
+	}
+	m.run(30 * time.Millisecond)
+	spec := low.spec
+	spec.Priority = 1
+	high := m.submit(m.s.Class(low.job, spec), time.Millisecond)
+	if m.run(50 * time.Millisecond); high.attempt != 1 || low.queue.n == 0 {
+		t.Errorf("the higher task has started %d times, and %d lower tasks are queued", high.attempt, low.queue.n)
+	}
+}
