@@ -318,3 +318,34 @@ func TestNodesDoWhatTheModelDoes(t *testing.T) {
 		})
 	}
 }
+
+func TestAnArgumentThatReturnsToItsFormerOwnerIsFreed(t *testing.T) {
+	t.Parallel()
+	p := openStage(t)
+	toFirst, toSecond := act{kind: actReceive, node: 1, together: 1}, act{kind: actReceive, to: 1, together: 1}
+	for _, a := range []act{
+		{kind: actPut},
+		{kind: actSubmit, to: 1, object: 1, args: 1},
+		{kind: actRelease},
+		{kind: actRelease, object: 1},
+		toSecond, toSecond,
+		{kind: actHold, node: 1},
+		{kind: actFinish, node: 1},
+		toFirst,
+		{kind: actSubmit, node: 1, task: 1, object: 2, refs: 1},
+		{kind: actRelease, node: 1},
+		toFirst,
+		{kind: actFinish, task: 1, refs: 1},
+		toSecond, toSecond,
+		{kind: actRelease, node: 1, object: 2},
+	} {
+		p.model, _ = p.next(a)
+		p.story = append(p.story, a.String())
+		p.act(a)
+		p.agrees()
+	}
+	for _, g := range p.gates {
+		g.let(0, true)
+	}
+	wait.UntilMet(t, func() string { return p.seen(p.nodes[0]) + p.seen(p.nodes[1]) })
+}

@@ -58,6 +58,7 @@ type modelObject struct {
 	peers    [modelNodes]uint8
 	lender   uint8 // one more than the node at which there is a separate lasting hold, or 0
 	runsFor  uint8 // one more than the node that has forwarded the object's task to this node, or 0
+	root     uint8 // the node at which the holds end, if the object is borrowed or has a lender
 	asked    nodes // that will be told the outcome, this one for its client
 
 	// These fields describe the object's owner. They outlive the object until all frames of the same read are handled.
@@ -90,9 +91,10 @@ type modelTask struct {
 
 // frame is a message between nodes.
 type frame struct {
-	kind frameKindOf
-	id   uint8 // of an object or a task
-	refs objects
+	kind  frameKindOf
+	id    uint8 // of an object or a task
+	refs  objects
+	roots [modelObjects]uint8 // for each object that the frame names, the node at which its holds end
 }
 
 type frameKindOf uint8
@@ -165,8 +167,9 @@ type turn struct {
 	flaw  flaw
 	node  uint8
 	later []letter
-	full  bool   // a frame had no room
-	wrong string // the first thing that must not happen
+	roots [modelObjects]uint8 // of the frame that is being handled
+	full  bool                // a frame had no room
+	wrong string              // the first thing that must not happen
 }
 
 // letter is a message that is sent at the end of a turn. It has the outcome of a task or of an object, or reports that an object was freed.
@@ -189,8 +192,23 @@ func (t *turn) send(to uint8, f frame) {
 		t.full = true
 		return
 	}
+	named := f.refs
+	if f.kind == submitFrame {
+		named = t.tasks[f.id].args | t.tasks[f.id].inside
+	}
+	for o := range named.each {
+		f.roots[o] = t.rootOf(o)
+	}
 	w.frames[w.n] = f
 	w.n++
+}
+
+// rootOf models remoteObjects.ownerElsewhere.
+func (t *turn) rootOf(o uint8) uint8 {
+	if x := t.at(o); x.lender > 0 || x.borrowed && x.tracked {
+		return x.root
+	}
+	return t.node
 }
 
 // needed reports whether anything at the node holds an object.
@@ -322,6 +340,9 @@ func (t *turn) find(from, o uint8, lent bool) {
 	if !x.held {
 		x.owner = from
 	}
+	if x.root = t.roots[o]; x.root == t.node { // This node has freed the object, and the peer has a copy.
+		x.root = from
+	}
 	x.live, x.borrowed, x.tracked, x.sought, x.lasting = true, true, true, lent, !lent
 	if !lent {
 		t.hold(o)
@@ -336,12 +357,12 @@ func (t *turn) holdIfKept(from, o uint8) {
 		others[x.runsFor-1] = 0
 	}
 	switch {
-	case x.lasting, x.lender > 0, x.borrowed && !x.tracked:
+	case x.lasting, x.lender > 0, x.borrowed && !x.tracked, t.roots[o] == t.node:
 	case x.borrowed && x.owner == from:
 		t.hold(o)
 		x.lasting = true
 	case x.borrowed, x.runsFor > 0 && others == [modelNodes]uint8{}:
-		x.lender = from + 1
+		x.lender, x.root = from+1, t.roots[o]
 		t.send(from, frame{kind: holdFrame, id: o})
 	}
 }
@@ -384,6 +405,7 @@ func (t *turn) resolve(o uint8, refs objects, lost bool) {
 
 // receive handles one frame.
 func (t *turn) receive(from uint8, f frame) {
+	t.roots = f.roots
 	switch f.kind {
 	case submitFrame:
 		t.begin(&t.tasks[f.id])
