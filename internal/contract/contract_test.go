@@ -90,6 +90,7 @@ func FuzzParse(f *testing.F) {
 	f.Add(shop)
 	f.Add("F(a [[int]) x")
 	f.Add("T{a T?}")
+	f.Add("F(a int, a= text)")
 	f.Fuzz(func(t *testing.T, text string) {
 		s, err := Parse(text)
 		if err != nil {

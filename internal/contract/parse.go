@@ -1,6 +1,7 @@
 package contract
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -77,7 +78,7 @@ func (p *parser) line() error {
 		p.take("{")
 		fields, err := p.fields("}")
 		t.Kind, t.Fields = Structure, fields
-		return err
+		return cmp.Or(err, checkUnique(fields, ""))
 	}
 	name := p.name("(") // with type arguments in brackets, maybe
 	p.take("(")
@@ -94,7 +95,20 @@ func (p *parser) line() error {
 		err = errors.New("it has trailing text")
 	}
 	p.set.Funcs[name] = f
-	return err
+	return cmp.Or(err, checkUnique(params, byName))
+}
+
+// checkUnique refuses a repeated name among the fields that end in mark, which are compared by name.
+func checkUnique(fields []Field, mark string) error {
+	seen := make(map[string]bool, len(fields))
+	for _, f := range fields {
+		name, marked := strings.CutSuffix(f.Name, mark)
+		if marked && seen[name] {
+			return fmt.Errorf("%s is declared twice", clip(name))
+		}
+		seen[name] = true
+	}
+	return nil
 }
 
 // declared returns the declared type with a name. Its definition may be on a later line.
