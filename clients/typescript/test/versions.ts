@@ -34,7 +34,7 @@ function stubs(): Record<string, string> {
 
 /** Installs the packed packages into a project that has these packages. It then compiles programs and stubs, runs one program, and runs the generator. */
 export async function useBeside(t: TestContext, packages: readonly string[]): Promise<void> {
-  const copied = ["test/types.ts", "test/traced.ts", "test/schemas/tools.ts", "test/schemas/refused.ts"];
+  const copied = ["test/types.ts", "test/traced.ts", "test/schemas/tools.ts", "test/schemas/refused.ts", "test/schemas/money.ts"];
   const compilerOptions = { target: "es2022", module: "nodenext", types: ["node"], strict: true, rootDir: "test", outDir: "out" };
   const { sh } = emptyProject(t, {
     "package.json": JSON.stringify({ type: "module" }),
