@@ -136,6 +136,7 @@ def test_addresses_of_nodes(where):
     (node,) = ray.nodes()
     address = ray.util.get_node_ip_address()
     eventually(lambda: ray.available_resources().get(f"node:{address}") == 1)
+    eventually(lambda: ray.available_resources().get("node:__internal_head__") == 1)  # an actor of an earlier test may still hold some
     assert node["NodeManagerAddress"] == address == ray._private.services.get_node_ip_address()
     for resources in (node["Resources"], ray.cluster_resources(), ray.available_resources()):
         assert resources[f"node:{address}"] == 1.0
