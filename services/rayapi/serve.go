@@ -107,6 +107,9 @@ func (s *serveAPI) get(w http.ResponseWriter, r *http.Request) {
 			delete(applications, name)
 		}
 	}
+	if underKubeRay() {
+		delayRunningStatus(applications, time.Now())
+	}
 	if hidesEnvVars(r) {
 		for name := range applications { // An application may have the name of a key that is hidden.
 			hideEnvVars(cell[Row](applications, name)["deployed_app_config"])

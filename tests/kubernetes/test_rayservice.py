@@ -8,6 +8,7 @@ import zipfile
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from datetime import datetime
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -66,6 +67,12 @@ def active_cluster(kube: Namespace) -> str:
     return name
 
 
+def event_time(kube: Namespace, reason: str, text: str) -> float:
+    """Returns the time of the operator's latest event that has this reason, and this text in its message."""
+    events = [event for event in kube.get("events")["items"] if event["reason"] == reason and text in event["message"]]
+    return max(datetime.fromisoformat(event["eventTime"]).timestamp() for event in events)
+
+
 def test_a_service_is_updated_and_upgraded_without_a_failed_request(kube: Namespace) -> None:
     code, service = example("service.yaml")
     service["spec"]["rayClusterDeletionDelaySeconds"] = 15  # The default is a minute.
@@ -96,6 +103,7 @@ def test_a_service_is_updated_and_upgraded_without_a_failed_request(kube: Namesp
         kube.apply(service)
         wait_for("the second cluster is active", lambda: active_cluster(kube) != first, interval=3)
         second = active_cluster(kube)
+        assert event_time(kube, "UpdatedService", "") > event_time(kube, "UpdatedHeadPodServeLabel", second) + 2
         wait_for("the first cluster is gone", lambda: not kube.run("get", "pods", f"--selector=ray.io/cluster={first}", "--output=name"), interval=3)
         traffic.wait_for(f"Welcome from {second}")
 
