@@ -30,6 +30,9 @@ class Secret {
   reveal(): void {}
 }
 
-export const classes = mobula.remote("classes", (link: { url: URL }, secret: Secret, init: RequestInit, amount: Money | number): void => {
+export const classes = mobula.remote("classes", (link: { url: URL }, secret: Secret, init: WithHeaders, amount: Money | number): void => {
   void [link, secret, init, amount];
 });
+
+// The first refused field of a whole RequestInit depends on whether the project has the types of the DOM.
+type WithHeaders = Pick<RequestInit, "headers">;
