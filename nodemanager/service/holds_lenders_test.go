@@ -134,7 +134,7 @@ func TestAnActorWhoseOwnerFreesTheHandleDuringARestartLivesWhileItsNodeNeedsIt(t
 	host := there.worker()
 	host.done(host.executes(actor), "made")
 	d.result(actor, 0)
-	there.cut()
+	there.loseJobs()
 	host = there.worker()
 	e := host.executes(actor)
 	host.hold(actor.object(0))

@@ -517,7 +517,7 @@ func loseItem(t *testing.T, before func(d *peer, c call)) (d, far *peer, c call,
 	far.send(&mobulav1.Yield{Handle: e.GetHandle(), Index: 1, Value: stored(far.room(1<<20), 0)})
 	d.result(c, 1)
 	before(d, c)
-	there.cut()
+	there.loseJobs()
 	far = there.worker()
 	e = far.executes(c)
 	return d, far, c, e

@@ -286,7 +286,7 @@ func TestAReconstructedValueReachesTheNodeThatPullsIt(t *testing.T) {
 	run = r.executes(read)
 	r.get(made.object(0))
 	<-network.opens // The reader's node is about to pull the value.
-	there.cut()
+	there.loseJobs()
 	w = there.worker()
 	again := w.executes(made) // The first value is freed by now.
 	network.opens <- struct{}{}
