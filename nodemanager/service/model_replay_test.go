@@ -339,8 +339,11 @@ func TestAnArgumentThatReturnsToItsFormerOwnerIsFreed(t *testing.T) {
 		toSecond, toSecond,
 		{kind: actRelease, node: 1, object: 2},
 	} {
-		p.model, _ = p.next(a)
-		p.story = append(p.story, a.String())
+		m, ok := p.next(a)
+		if !ok {
+			t.Fatalf("this step cannot be replayed: %v", a)
+		}
+		p.model, p.story = m, append(p.story, a.String())
 		p.act(a)
 		p.agrees()
 	}
