@@ -213,7 +213,7 @@ func (ar *actorRestorer) restart(o *offeredActor, j *job, incarnation uint32) {
 	provide := func(s *session) {
 		for _, oid := range o.borrowed {
 			if x := ar.ownerTransfers.restoreRef(s, oid); x != nil {
-				ar.renewer.borrow(x, cmp.Or(o.owners[oid], peerref.OfRecord(o.record.GetHome())), cause)
+				ar.renewer.borrow(x, cause, cmp.Or(o.owners[oid], peerref.OfRecord(o.record.GetHome())))
 			}
 		}
 		for _, p := range o.puts {

@@ -36,7 +36,8 @@ type control struct {
 	ended    map[string]bool // jobs
 	gate     chan struct{}   // calls are answered when it is closed; nil: at once
 
-	reserveFull bool // with full: the reserve has no room either
+	reserveFull bool          // with full: the reserve has no room either
+	commandGate chan struct{} // like gate, but only for commands
 }
 
 func newControl() *control {
@@ -72,6 +73,10 @@ func (c *control) pass(ctx context.Context) error {
 	c.mu.Lock()
 	gate := c.gate
 	c.mu.Unlock()
+	return passGate(ctx, gate)
+}
+
+func passGate(ctx context.Context, gate chan struct{}) error {
 	if gate == nil {
 		return ctx.Err()
 	}
@@ -85,6 +90,11 @@ func (c *control) pass(ctx context.Context) error {
 
 // ApplyCommands implements mobulav1.ControlPlaneServiceClient.
 func (c *control) ApplyCommands(ctx context.Context, r *mobulav1.ApplyCommandsRequest, _ ...grpc.CallOption) (*mobulav1.ApplyCommandsResponse, error) {
+	var gate chan struct{}
+	c.locked(func() { gate = c.commandGate })
+	if err := passGate(ctx, gate); err != nil {
+		return nil, err
+	}
 	if err := c.pass(ctx); err != nil {
 		return nil, err
 	}

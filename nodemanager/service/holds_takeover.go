@@ -79,17 +79,10 @@ func (hr *holdRenewer) onOwnerGone(all []*renewal) {
 }
 
 // borrow implements takeoverHolder.
-func (hr *holdRenewer) borrow(o *ownership.Object, owner peerref.Ref, cause *mobulav1.ErrorValue) {
-	if hr.byObject[o] == nil {
-		hr.start(&renewal{object: o, owner: owner, from: newLink(owner.Node, jobOf(o)), cause: cause, lasting: true})
-	}
-}
-
-// borrowFromLost is borrow for an object whose owners have died one after the other.
-func (hr *holdRenewer) borrowFromLost(o *ownership.Object, lost []peerref.Ref) {
-	if last := len(lost) - 1; hr.byObject[o] == nil {
-		hr.borrow(o, lost[last], ownerDied(lost[last]))
-		hr.byObject[o].lost = slices.Clone(lost[:last])
+func (hr *holdRenewer) borrow(o *ownership.Object, cause *mobulav1.ErrorValue, owners ...peerref.Ref) {
+	if last := len(owners) - 1; hr.byObject[o] == nil {
+		owner, lost := owners[last], slices.Clone(owners[:last])
+		hr.start(&renewal{object: o, owner: owner, lost: lost, from: newLink(owner.Node, jobOf(o)), cause: cause, lasting: true})
 	}
 }
 

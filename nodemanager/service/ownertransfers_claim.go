@@ -57,8 +57,8 @@ type ownerSearch struct {
 
 // takeoverHolder is told how a takeover proceeds. Its methods are called under the lock.
 type takeoverHolder interface {
-	// borrow asks a node for a pending object that a record needs.
-	borrow(o *ownership.Object, owner peerref.Ref, cause *mobulav1.ErrorValue)
+	// borrow asks the last of the owners for a pending object. If that node lacks the object, the records of all owners are read.
+	borrow(o *ownership.Object, cause *mobulav1.ErrorValue, owners ...peerref.Ref)
 	// awaitSettlement reports that this node has made all its claims, and waits for those of other nodes.
 	awaitSettlement(o *ownership.Object)
 	// decided is called once for each object. owner is the zero value if this node has the object now, or if no new owner is known.
@@ -290,9 +290,9 @@ func (oc *objectClaimer) claimRecord(x *ownerSearch, all ownertransfer.Loaded, o
 			x.needed = append(x.needed, o)
 			oc.claimRecord(x, all, need)
 		case foreign:
-			x.holder.borrow(o, owner, x.cause)
+			x.holder.borrow(o, x.cause, owner)
 		default:
-			x.holder.borrow(o, x.latest(), x.cause)
+			x.holder.borrow(o, x.cause, x.lost...)
 		}
 	}
 }
@@ -373,12 +373,8 @@ func (oc *objectClaimer) replay(x *ownerSearch, mayWait bool) (undecided []id.Ob
 			delete(x.records, oid)
 		}
 	}
-	for _, o := range x.needed {
-		if x.records[o.ID] == nil && x.owners[o.ID].Known() {
-			x.holder.borrow(o, x.owners[o.ID], x.cause)
-		}
-	}
-	oc.ownerTransfers.replay(x.transfer, maps.Clone(x.records), x.objects)
+	granted := x.renewNeeded()
+	oc.ownerTransfers.replay(x.transfer, maps.Clone(x.records), slices.Concat(x.objects, granted))
 	oc.countReplays(x)
 	x.keepOnly(func(o *ownership.Object) bool {
 		record := x.actors[o.ID]
@@ -391,6 +387,24 @@ func (oc *objectClaimer) replay(x *ownerSearch, mayWait bool) (undecided []id.Ob
 		return false
 	})
 	return undecided
+}
+
+// renewNeeded starts renewals for the objects that the records need. The replay skips such an object if another node has won the task that
+// needs it, but the object may have got other readers meanwhile. A renewal ends without a query if its object was replayed or freed.
+//
+// It returns the handles of the actors that this node has won. They must restart in any case, because no other node can claim them again.
+func (x *ownerSearch) renewNeeded() (granted []*ownership.Object) {
+	for _, o := range x.needed {
+		switch winner := x.owners[o.ID]; {
+		case x.records.IsActor(o.ID):
+			granted = append(granted, o)
+		case x.records[o.ID] == nil && winner.Known():
+			x.holder.borrow(o, x.cause, append(slices.Clone(x.lost), winner)...)
+		case awaitingOwner(o):
+			x.holder.borrow(o, x.cause, x.lost...)
+		}
+	}
+	return granted
 }
 
 // countReplays records the attempts that a replay has begun.

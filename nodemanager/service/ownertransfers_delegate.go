@@ -137,7 +137,7 @@ func (tv *takeOverServer) hold(j *job, request takeOverRequest) (objects []*owne
 	holder := tv.loop.internalSession(j)
 	for _, oid := range request.Objects {
 		if o := tv.ownerTransfers.restoreRef(holder, oid); o != nil {
-			tv.renewer.borrowFromLost(o, request.Lost)
+			tv.renewer.borrow(o, ownerDied(request.Lost[len(request.Lost)-1]), request.Lost...)
 		}
 		objects = append(objects, tv.dir.Lookup(oid))
 	}

@@ -18,7 +18,7 @@ func (r replayTarget) Has(oid id.Object) bool { return r.ownerTransfers.has(oid)
 
 // InOtherTransfer implements ownertransfer.Node.
 func (r replayTarget) InOtherTransfer(oid id.Object) bool {
-	return r.ownerTransfers.isBeingRenewed(oid)
+	return r.ownerTransfers.isBeingRecovered(oid)
 }
 
 // PutValue implements ownertransfer.Node.
@@ -42,14 +42,14 @@ func (ow *ownerTransfers) has(oid id.Object) bool {
 	return o != nil && !awaitingOwner(o)
 }
 
-// isBeingRenewed reports whether a pending object waits for a renewal, which will either find a source or fail the object.
-func (ow *ownerTransfers) isBeingRenewed(oid id.Object) bool {
+// isBeingRecovered reports whether a pending object waits for a renewal or a transfer, which will either find a source or fail the object.
+func (ow *ownerTransfers) isBeingRecovered(oid id.Object) bool {
 	o := ow.dir.Lookup(oid)
 	if o == nil {
 		return false
 	}
 	b, ok := o.Producer.(*borrowedObject)
-	return ok && b.renewing
+	return ok && b.renewing || awaitingOwner(o)
 }
 
 // replayValue puts a recorded value, and reports whether that has succeeded.
