@@ -20,6 +20,7 @@ from mobula._session.shared_types import FORMAT_ERROR, SessionLost, StoreFull
 from mobula._session.store.memory import memfd_create
 from mobula._wire import frames as _wire
 from mobula._wire.frames import ProtocolError
+from mobula.exceptions import OutOfDiskError
 
 INDEX_0 = b"\0\0\0\0"
 LENGTH = 64 << 20
@@ -241,13 +242,15 @@ def test_a_put_that_is_interrupted_before_it_is_sent_gives_its_place_back(node, 
     assert list(segment.blocks) == [first.offset]
 
 
-def test_a_refused_grant_is_a_full_store(node, session):
+@pytest.mark.parametrize("kind", [value_pb2.ERROR_KIND_STORE_FULL, value_pb2.ERROR_KIND_OUT_OF_DISK])
+def test_a_refused_grant_is_a_full_store(node, session, kind):
     putting = Background(lambda: session.put(big()))
     request = node.expect(_wire.GRANT_REQUEST, pb.GrantRequest)
-    error = value_pb2.ErrorValue(kind=value_pb2.ERROR_KIND_STORE_FULL, message="full of x")
+    error = value_pb2.ErrorValue(kind=kind, message="full of x")
     node.send(_wire.GRANT, pb.Grant(id=request.id, error=error))
-    with pytest.raises(StoreFull, match="full of x"):
+    with pytest.raises(StoreFull, match="full of x") as raised:
         putting.result()
+    assert isinstance(raised.value, OutOfDiskError) == (kind == value_pb2.ERROR_KIND_OUT_OF_DISK)
 
 
 def test_waiting_for_room_ends_with_the_session(node, session):

@@ -118,6 +118,15 @@ class StoreFull(SessionError, exceptions.ObjectStoreFullError):
     """The object store has no room."""
 
 
+class StoreFullOnDisk(StoreFull, exceptions.OutOfDiskError):
+    """The object store has no room, because the disk to which it spills is full."""
+
+
+def store_full(error: value_pb2.ErrorValue) -> StoreFull:
+    """Returns the exception for the error with which the node has refused to store a value."""
+    return (StoreFullOnDisk if error.kind == value_pb2.ERROR_KIND_OUT_OF_DISK else StoreFull)(error.SerializeToString())
+
+
 class Moved(Exception):
     """A stored value has moved since its location was looked up. The reader must ask the node again."""
 

@@ -14,7 +14,7 @@ from weakref import WeakValueDictionary
 
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.remote import transfers
-from mobula._session.shared_types import FORMAT_ERROR, GetTimeout, Moved, PackedValue, Stored, StoreFull, Waiter
+from mobula._session.shared_types import FORMAT_ERROR, GetTimeout, Moved, PackedValue, Stored, Waiter, store_full
 from mobula._session.store.layout import check_refs, listed_refs, read_stored, stored_parts, stored_size
 from mobula._session.store.store import Pin
 from mobula._wire import frames
@@ -171,7 +171,7 @@ class RemoteStore:
         if grant is None:
             self._raise_end()
         if grant.HasField("error"):
-            raise StoreFull(grant.error.SerializeToString())
+            raise store_full(grant.error)
         block = value_pb2.Block(segment=grant.segment, size=size)
         return value_pb2.Value(format=packed.format, refs=listed_refs(packed), block=block).SerializeToString()  # type: ignore[arg-type]
 

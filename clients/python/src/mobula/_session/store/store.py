@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from mobula._gen import session_pb2, value_pb2
-from mobula._session.shared_types import Moved, PackedValue, Stored, StoreFull, Waiter
+from mobula._session.shared_types import Moved, PackedValue, Stored, StoreFull, Waiter, store_full
 from mobula._session.store import private
 from mobula._session.store.layout import check_refs, listed_refs, read_stored, stored_size, write_stored
 from mobula._session.store.memory import Mapping, View, view_of
@@ -260,7 +260,7 @@ class Store:
     def _add(self, grant: session_pb2.Grant, claim: _Claim) -> None:
         """Creates the granted segment and allocates in it. Raises StoreFull."""
         if grant.HasField("error"):
-            raise StoreFull(grant.error.SerializeToString())
+            raise store_full(grant.error)
         session = self._session
         try:
             file = self._files.pop(grant.segment, -1) if grant.file else None
