@@ -385,6 +385,10 @@ func (p *feedPrinter) finish(f *feed) error {
 	if p.any {
 		return nil
 	}
-	_, err := fmt.Fprintf(p.err, "nothing was printed to %s\n", f.name)
+	note := "nothing was printed to " + f.name
+	if len(f.request.GetTaskId()) > 0 {
+		note = "found no output of this task. For the output of native code, run: mobula logs " + strings.TrimSuffix(f.name, filepath.Ext(f.name)) + ".err"
+	}
+	_, err := fmt.Fprintln(p.err, note)
 	return err
 }

@@ -116,9 +116,13 @@ def let_an_actor_wait_for_itself(setting: Setting, words: str) -> None:
 
 
 @symptom("WorkerCrashedError")
-def crash_a_worker(_: Setting, words: str) -> None:
-    with fails_with(words):
-        run(lambda: os._exit(3))
+def crash_a_worker(setting: Setting, words: str) -> None:
+    """Also follows the advice, because the output of native code belongs to no task."""
+    ref = mobula.remote(max_retries=0)(lambda: os._exit(os.write(2, b"native output\n"))).remote()
+    with pytest.raises(getattr(mobula.exceptions, words)):
+        mobula.get(ref, timeout=SECONDS)
+    (file,) = re.findall(r"run: mobula logs (\S+)", setting.head.run("logs", "--task", ref.task_id().hex()).stderr)
+    eventually(lambda: "native output" in setting.head.run("logs", file).stdout, lambda: "the worker's log lacks its last line")
 
 
 @symptom("ActorDiedError")
