@@ -14,7 +14,7 @@ const FLUSH_MS = 2000;
 /** Where every copy of @opentelemetry/api keeps what has been registered. */
 const REGISTERED = Symbol.for("opentelemetry.js.api.1");
 
-/** What joins the spans of two processes; empty where there is no trace. */
+/** The trace context that one process passes to another. It is empty if there is no trace. */
 export interface Trace {
   readonly traceparent: string;
   readonly tracestate: string;

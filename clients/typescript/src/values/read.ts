@@ -266,7 +266,7 @@ function exactly(payload: Buffer, size: number): Buffer {
   return payload;
 }
 
-/** Returns an integer as a number as far as numbers count exactly. */
+/** Returns a number for a safe integer, and a bigint for any other integer. */
 function narrow(n: bigint): number | bigint {
   const number = Number(n);
   return Number.isSafeInteger(number) ? number : n;

@@ -268,7 +268,10 @@ def _open(
         c = logging_config
         hello.worker_env[VARIABLE] = configure(c.encoding, c.log_level, c.additional_log_standard_attrs)
     if directory is not None and settings:
-        raise ValueError("When connecting to an existing cluster, num_cpus, num_gpus, resources and object_store_memory must not be provided.")
+        raise ValueError(
+            "When connecting to an existing cluster, num_cpus, num_gpus, resources and object_store_memory must not be provided. "
+            'Remove them, or start a separate node with address="local".'
+        )
     printer = Printer()
     quiet = "1" in (os.environ.get("MOBULA_IGNORE_UNHANDLED_ERRORS"), os.environ.get("RAY_IGNORE_UNHANDLED_ERRORS"))
     handlers = {"notice": printer.notice, "unhandled": None if quiet else printer.unhandled}

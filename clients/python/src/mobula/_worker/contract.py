@@ -1,4 +1,4 @@
-"""What generated stubs believe of a module is compared with its annotations, by the node, before any of its functions runs for them."""
+"""Before generated stubs can call a module, the node compares their contract with the module's annotations."""
 
 from __future__ import annotations
 

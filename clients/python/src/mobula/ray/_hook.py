@@ -31,9 +31,9 @@ else:  # Every worker imports this module, and importlib.abc would double its st
 VARIABLE = "MOBULA_RAY"
 BRIDGE = "libraries=ray"
 NATIVE = "libraries=mobula"
-# Where Python processes that were started with it in their path find a package ray that installs the hook.
+# A directory for the search path of child processes. It has a package named ray, which installs the hook.
 PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "_path")
-# The packages of Ray that stand on its core.
+# The packages of Ray that are built on its core API.
 LIBRARIES = frozenset({"air", "data", "rllib", "serve", "train", "tune"})
 # Mobula's own libraries, which a process cannot mix with Ray's.
 NATIVE_MODULES = frozenset({"mobula.air", "mobula.data", "mobula.rl", "mobula.serve", "mobula.train", "mobula.tune", "mobula.ray.util.sgd"})

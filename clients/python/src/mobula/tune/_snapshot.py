@@ -114,7 +114,7 @@ class Snapshots:
 
     @property
     def due(self) -> bool:
-        """Whether it is time for another."""
+        """Whether it is time for the next snapshot."""
         return time.monotonic() >= self._due
 
     def save(self, unfinished: Unfinished, journal_offset: int, journal_lines: bytes) -> None:
