@@ -89,6 +89,16 @@ func (ow *ownerTransfers) prepareReplay(x *ownerTransfer, j *job) {
 	x.submitter = ow.loop.internalSession(j)
 }
 
+// temporaryHolder returns a session whose holds last long enough for other nodes to renew their holds on this node.
+func (ow *ownerTransfers) temporaryHolder(j *job) *session {
+	holder := ow.loop.internalSession(j)
+	ow.loop.goBackground(func() {
+		sleep(ow.ctx, ow.limits.answer)
+		ow.loop.locked(func() { ow.dir.SessionGone(holder.id) })
+	})
+	return holder
+}
+
 // addPlaceholder creates a pending object that awaits an owner until a transfer ends. The caller must drop the hold of its producer.
 func (ow *ownerTransfers) addPlaceholder(x *ownerTransfer, j *job, oid id.Object) *ownership.Object {
 	b := newBorrowedObject(j, true)

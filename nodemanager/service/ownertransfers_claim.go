@@ -277,6 +277,8 @@ func (oc *objectClaimer) claimRecord(x *ownerSearch, all ownertransfer.Loaded, o
 		oc.lineageRecords.claim(x.job, x.latest(), oid.Task().Object(0))
 	}
 	owners := peersByObject(r.GetOwners())
+	// What a record needs has belonged to its writer. Other holders claim those tasks from the writer, and not from a later owner of this object.
+	writer := x.writers[oid]
 	for encoded := range slices.Chunk(r.GetNeeds(), id.ObjectSize) {
 		need := id.Object(encoded)
 		if len(all[need].GetTemplate()) > 0 {
@@ -286,13 +288,13 @@ func (oc *objectClaimer) claimRecord(x *ownerSearch, all ownertransfer.Loaded, o
 		o, created := oc.provide(x, need)
 		switch owner, foreign := owners[need]; {
 		case !created:
-		case oc.mayReplay(x, all, need):
+		case oc.mayReplay(x, all, need) && (writer == x.latest() || len(all[need].GetSubmit()) == 0):
 			x.needed = append(x.needed, o)
 			oc.claimRecord(x, all, need)
 		case foreign:
 			x.holder.borrow(o, x.cause, owner)
 		default:
-			x.holder.borrow(o, x.cause, x.lost...)
+			x.holder.borrow(o, x.cause, x.lost[:slices.Index(x.lost, writer)+1]...)
 		}
 	}
 }
@@ -368,12 +370,19 @@ func (oc *objectClaimer) isSelf(p peerref.Ref) bool {
 // replay replays the records that this node has won, and decides about the objects. If mayWait is set, it returns those for which another node
 // may still make a claim.
 func (oc *objectClaimer) replay(x *ownerSearch, mayWait bool) (undecided []id.Object) {
+	claimed := len(x.records)
 	for oid, r := range x.records {
 		if len(r.GetSubmit()) > 0 && !oc.isSelf(x.owners[oid]) {
 			delete(x.records, oid)
 		}
 	}
 	granted := x.renewNeeded()
+	if len(granted) > 0 && len(x.records) < claimed {
+		holder := oc.ownerTransfers.temporaryHolder(x.job)
+		for _, handle := range granted {
+			oc.dir.Hold(handle, holder.id)
+		}
+	}
 	oc.ownerTransfers.replay(x.transfer, maps.Clone(x.records), slices.Concat(x.objects, granted))
 	oc.countReplays(x)
 	x.keepOnly(func(o *ownership.Object) bool {

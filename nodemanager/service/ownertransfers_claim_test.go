@@ -23,16 +23,29 @@ func (c *threeNodes) returnFromMiddle(submit func(*peer) call) call {
 	return child
 }
 
-// claimOnThird makes the third node win a task of the middle node, which it then does not replay.
-func (c *threeNodes) claimOnThird(t *testing.T, task call) {
+// claimOnThird makes the third node win tasks of the middle node. It replays only the tasks whose results it holds.
+func (c *threeNodes) claimOnThird(t *testing.T, tasks ...call) {
 	t.Helper()
 	arrival := c.d.submit(c.d.template(aFunction, only("third")))
 	c.worker("third").executes(arrival)
 	third, lost := c.nodes["third"], peerref.OfRecord(c.nodes["middle"].n.nodeRef())
-	third.locked(func(n *Node) { n.lineageRecords.claim(jobOf(n.dir.Lookup(arrival.object(0))), lost, task.object(0)) })
+	for _, task := range tasks {
+		third.locked(func(n *Node) { n.lineageRecords.claim(jobOf(n.dir.Lookup(arrival.object(0))), lost, task.object(0)) })
+	}
 	if err := third.n.recorder.Flush(context.Background()); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// holdOnThird passes a ref to the worker of the third node, which keeps the ref. It returns that worker.
+func (c *threeNodes) holdOnThird(from *peer, oid id.Object) *peer {
+	holder := from.submit(from.template(aFunction, only("third")), inside(oid))
+	w := c.worker("third")
+	e := w.executes(holder)
+	w.send(&mobulav1.Hold{ObjectIds: oid[:]})
+	w.done(e, "keeps the ref")
+	from.result(holder, 0)
+	return w
 }
 
 // awaitObject waits until a node has an object that passes a test.
@@ -59,13 +72,7 @@ func TestAHolderThatLosesAClaimCanReadTheValuesOfTheTask(t *testing.T) {
 		put = w.put(value("recorded"))
 		return w.submit(w.template(aFunction, noCPU), refs(c.gate.object(0)), inside(put))
 	})
-	onThird, ref := c.d.template(aFunction, only("third")), child.object(0)
-	holder := c.d.submit(onThird, inside(ref))
-	w := c.worker("third")
-	e := w.executes(holder)
-	w.send(&mobulav1.Hold{ObjectIds: ref[:]})
-	w.done(e, "keeps the ref")
-	c.d.result(holder, 0)
+	w := c.holdOnThird(c.d, child.object(0))
 
 	third, commands := c.nodes["third"], make(chan struct{})
 	commit := sync.OnceFunc(func() { close(commands) })
@@ -76,7 +83,7 @@ func TestAHolderThatLosesAClaimCanReadTheValuesOfTheTask(t *testing.T) {
 	c.awaitObject(t, "third", put, "waiting for an owner", awaitingOwner)
 	c.awaitObject(t, "origin", child.object(0), "resubmitted", isResubmitted)
 
-	w.executes(c.d.submit(onThird, inside(put)))
+	w.executes(c.d.submit(c.d.template(aFunction, only("third")), inside(put)))
 	w.get(put)
 	commit()
 	if got := w.answer(put); got != "recorded" {
@@ -100,6 +107,26 @@ func TestAnArgumentIsReplayedIfTheWinnerOfItsClaimDoesNotNeedIt(t *testing.T) {
 	c.awaitObject(t, "origin", second.object(0), "resubmitted", isResubmitted)
 }
 
+func TestASecondClaimDoesNotReplayAnArgumentThatHasANewOwner(t *testing.T) {
+	t.Parallel()
+	c := openThreeNodes(t)
+	var first, second call
+	c.returnFromMiddle(func(w *peer) call {
+		function := w.template(aFunction, noCPU)
+		first = w.submit(function, refs(c.gate.object(0)))
+		second = w.submit(function, refs(first.object(0)))
+		c.holdOnThird(w, first.object(0))
+		return w.submit(function, refs(second.object(0)))
+	})
+	c.claimOnThird(t, first, second)
+	c.nodes["middle"].lose()
+	c.awaitObject(t, "third", first.object(0), "resubmitted", isResubmitted)
+	c.awaitObject(t, "origin", second.object(0), "resubmitted", isResubmitted)
+	c.awaitObject(t, "origin", first.object(0), "borrowed from its new owner", func(o *ownership.Object) bool {
+		return isBorrowed(o) && c.nodes["origin"].n.remote.upstreamOf(o) != nil
+	})
+}
+
 func TestAGrantedActorRestartsIfAnotherNodeWinsTheTaskThatNeedsIt(t *testing.T) {
 	t.Parallel()
 	c := openThreeNodes(t)
@@ -115,7 +142,10 @@ func TestAGrantedActorRestartsIfAnotherNodeWinsTheTaskThatNeedsIt(t *testing.T) 
 	c.claimOnThird(t, child)
 	loseActor(actor.id, middle)
 	middle.lose()
-	c.awaitObject(t, "origin", actor.object(0), "the handle of a local actor", isHandleOfLocal)
+	c.awaitObject(t, "origin", actor.object(0), "a local actor that is held for the winner", func(o *ownership.Object) bool {
+		sessions, _ := o.Holders()
+		return isHandleOfLocal(o) && len(sessions) > 0 && !c.nodes["origin"].n.ownerTransfers.underWay()
+	})
 }
 
 func TestATaskWaitsForAnArgumentThatAnotherTransferRestores(t *testing.T) {

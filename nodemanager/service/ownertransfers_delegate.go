@@ -134,16 +134,12 @@ func (tv *takeOverServer) onQuery(s *session, q *mobulav1.Query, r *mobulav1.Rep
 
 // hold holds the objects of a request for a while, and begins to take over those for which this node has no source.
 func (tv *takeOverServer) hold(j *job, request takeOverRequest) (objects []*ownership.Object) {
-	holder := tv.loop.internalSession(j)
+	holder := tv.ownerTransfers.temporaryHolder(j)
 	for _, oid := range request.Objects {
 		if o := tv.ownerTransfers.restoreRef(holder, oid); o != nil {
 			tv.renewer.borrow(o, ownerDied(request.Lost[len(request.Lost)-1]), request.Lost...)
 		}
 		objects = append(objects, tv.dir.Lookup(oid))
 	}
-	tv.loop.goBackground(func() {
-		sleep(tv.ctx, tv.limits.answer)
-		tv.loop.locked(func() { tv.dir.SessionGone(holder.id) })
-	})
 	return objects
 }
