@@ -83,11 +83,17 @@ func (n *nemesis) run(seed uint64) *history {
 	}
 	time.Sleep(time.Second)
 	n.mend()
+	// While one reply is delayed, the clients can outgrow the rig's short log. The next snapshot then brings the next faults, without an end.
+	lastFault := time.AfterFunc(30*time.Second, n.replies.pause)
 	for _, m := range all {
 		n.must(n.ready(m))
 	}
 	time.Sleep(2 * time.Second) // The clients read what has survived.
 	h := finish()
+	if !lastFault.Stop() {
+		synctest.Wait()
+		n.replies.start(seed)
+	}
 	n.eventually("the layout has come true", func() bool { return converged(all[0].process().layout()) })
 	n.converge()
 	if len(n.running()) != len(all) {

@@ -34,6 +34,13 @@ func (f *replyFaults) start(seed uint64) {
 	f.random = rand.New(rand.NewPCG(seed, 1))
 }
 
+// pause stops the faults until the next call of start.
+func (f *replyFaults) pause() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.random = nil
+}
+
 // stop stops the faults, and returns those that have happened.
 func (f *replyFaults) stop() (fired []string) {
 	f.mu.Lock()
