@@ -1,7 +1,7 @@
 ##@ Checks that start no node
 
 # The commits of the releases, and the branch, with which the schemas must stay compatible.
-RELEASES := 3cc0805 688c983 70f1692 bc73409
+RELEASES := 3cc0805 688c983 70f1692 bc73409 53cfda2
 PROTO_BASE ?= main
 BUF := tools/buf/node_modules/.bin/buf
 

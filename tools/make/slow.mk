@@ -15,7 +15,7 @@ PROGRAM_FLAGS ?=
 # How long `make search-test` keeps its service under load.
 LOAD_SECONDS ?= 600
 # The releases before PREVIOUS, whose clusters `make upgrade-test` upgrades. Commit 3cc0805 has only standalone nodes.
-UPGRADE_FROM ?= 688c983 70f1692
+UPGRADE_FROM ?= 688c983 70f1692 bc73409
 
 LONG_integration := -E '/mobula/tests/integration'
 LONG_servers := -E '/mobula/(tests/servers|controlplane|cmd)'

@@ -5,7 +5,7 @@ PKG ?= ./...
 # How many processes run the Python tests. Many tests wait, so it is one more than the number of cores.
 TEST_JOBS ?= $(shell cores=$$(getconf _NPROCESSORS_ONLN); echo $$((cores < 8 ? cores + 1 : 8)))
 # The commit of the previous release, whose clusters CI upgrades.
-PREVIOUS := bc73409
+PREVIOUS := 53cfda2
 
 # Every suite writes a JUnit report into this directory, if it is set. tools/stages reads the skips and the times from the reports.
 MOBULA_TEST_REPORTS ?=
