@@ -165,7 +165,8 @@ def _target() -> tuple[str, str]:
 
 def _documents(text: str) -> Iterator[dict[str, Any]]:
     """Yields the JSON objects that follow each other in text."""
-    decoder, at = json.JSONDecoder(), 0
+    decoder = json.JSONDecoder()
+    at = 0
     while at < len(text):
         document, at = decoder.raw_decode(text, at)
         yield document

@@ -23,7 +23,8 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 CHECKOUT = HERE.parent.parent
-ENVIRONMENT, HOME = "opt/mobula", "home/mobula"
+ENVIRONMENT = "opt/mobula"
+HOME = "home/mobula"
 UID = 1000
 # Every file gets this time, so that a layer with the same contents has the same digest.
 MODIFIED = 1_700_000_000
@@ -148,7 +149,10 @@ def write_layer(layer: Path, root: Path) -> None:
 
     def normalize(entry: tarfile.TarInfo) -> tarfile.TarInfo:
         entry.uid = UID if entry.name.startswith((HOME, ENVIRONMENT)) else 0
-        entry.gid, entry.uname, entry.gname, entry.mtime = 0, "", "", MODIFIED
+        entry.gid = 0
+        entry.uname = ""
+        entry.gname = ""
+        entry.mtime = MODIFIED
         return entry
 
     with tarfile.open(layer, "w") as archive:

@@ -9,7 +9,9 @@ import numpy as np
 
 import mobula
 
-WORKERS, STEPS, RATE = 4, 500, 0.01
+WORKERS = 4
+STEPS = 500
+RATE = 0.01
 TEST_SIZE = 160  # the number of sales that are left out of training, to measure the error
 
 

@@ -40,7 +40,8 @@ class Classifier:
 
 
 with tempfile.TemporaryDirectory() as scratch:
-    inputs, outputs = Path(scratch, "images"), Path(scratch, "predictions")
+    inputs = Path(scratch, "images")
+    outputs = Path(scratch, "predictions")
     draw_images(inputs, 200)
 
     images = data.read_images(inputs, size=(32, 32), include_paths=True, partitioning=data.Partitioning("dir", inputs, ["label"]))

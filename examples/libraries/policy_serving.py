@@ -11,7 +11,8 @@ import numpy as np
 import mobula
 from mobula import rl
 
-CARTS, STEPS = 16, 150
+CARTS = 16
+STEPS = 150
 
 
 @mobula.remote
@@ -31,7 +32,8 @@ class PolicyServer:
 def drive(server: mobula.ActorHandle, seed: int) -> int:
     """Simulates carts with the server's actions, and returns how often a pole fell."""
     carts = gymnasium.make_vec("CartPole-v1", CARTS)
-    states, falls = carts.reset(seed=seed)[0], 0
+    states = carts.reset(seed=seed)[0]
+    falls = 0
     for _ in range(STEPS):
         states, _, fallen, _, _ = carts.step(mobula.get(server.act.remote(states)))
         falls += int(fallen.sum())

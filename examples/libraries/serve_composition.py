@@ -30,7 +30,8 @@ class Sentiment:
 @serve.ingress(api)
 class Reviews:
     def __init__(self, detector, sentiment):
-        self.detector, self.sentiment = detector, sentiment
+        self.detector = detector
+        self.sentiment = sentiment
 
     @api.get("/review")
     async def review(self, text: str):

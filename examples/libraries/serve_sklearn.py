@@ -15,7 +15,8 @@ from mobula import serve
 @serve.deployment
 class Classifier:
     def __init__(self, model, names):
-        self.model, self.names = model, names
+        self.model = model
+        self.names = names
 
     @serve.batch(max_batch_size=16)
     async def predict(self, flowers):

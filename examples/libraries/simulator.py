@@ -36,7 +36,9 @@ class Simulator:
 
     def play(self, policy: np.ndarray) -> int:
         """Returns for how many steps a policy keeps the pole up."""
-        observation, over, steps = self.reset(), False, 0
+        observation = self.reset()
+        over = False
+        steps = 0
         while not over:
             observation, over = self.step(choose(policy, observation))
             steps += 1
@@ -49,7 +51,9 @@ def main() -> None:
     lengths = list(ActorPool(simulators).map(lambda simulator, policy: simulator.play.remote(policy), policies))
     best = policies[np.argmax(lengths)]
 
-    observation, over, steps = mobula.get(simulators[0].reset.remote()), False, 0
+    observation = mobula.get(simulators[0].reset.remote())
+    over = False
+    steps = 0
     while not over:
         observation, over = mobula.get(simulators[0].step.remote(choose(best, observation)))
         steps += 1

@@ -21,7 +21,8 @@ class Account:
     def __init__(self, owner: str, balance: int) -> None:
         if balance < 0:
             raise ValueError(f"open an account for {owner}: the balance is {balance}")
-        self.owner, self.balance = owner, balance
+        self.owner = owner
+        self.balance = balance
 
     def deposit(self, amount: int) -> int:
         self.balance += amount
@@ -43,7 +44,8 @@ def transfer(source: Any, target: Any, amount: int) -> None:
 
 def main() -> None:
     with mobula.init():
-        ann, bob = Account.remote("Ann", 100), Account.remote("Bob", 0)
+        ann = Account.remote("Ann", 100)
+        bob = Account.remote("Bob", 0)
         mobula.get([transfer.remote(ann, bob, 10) for _ in range(5)])
         print("Ann has", mobula.get(ann.deposit.remote(0)), "and Bob has", mobula.get(bob.deposit.remote(0)))
         try:

@@ -52,7 +52,8 @@ def main() -> None:
     threading.Thread(target=server.serve_forever, daemon=True).start()
     base = f"http://127.0.0.1:{server.server_port}"
     with mobula.init():
-        seen, titles = {"/0"}, []
+        seen = {"/0"}
+        titles = []
         running = [fetch.remote(base, "/0")]
         while running:
             ready, running = mobula.wait(running)

@@ -18,7 +18,9 @@ def add(a: int, b: int) -> int:
 
 def main() -> None:
     with mobula.init():  # starts a node, which stops at the end of this block
-        x, y = square.remote(3), square.remote(4)  # returns two refs at once
+        # returns two refs at once
+        x = square.remote(3)
+        y = square.remote(4)
         print(mobula.get(add.remote(x, y)))  # add runs when both results are ready, and get waits for it
 
 

@@ -24,7 +24,8 @@ class ParameterServer:
     """Keeps the weights."""
 
     def __init__(self, rate: float) -> None:
-        self.weights, self.rate = np.zeros_like(TRUE_WEIGHTS), rate
+        self.weights = np.zeros_like(TRUE_WEIGHTS)
+        self.rate = rate
 
     def apply(self, *gradients: Array) -> Array:
         self.weights -= self.rate * np.mean(gradients, axis=0)

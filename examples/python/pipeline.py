@@ -33,7 +33,10 @@ def main() -> None:
     if args.in_flight < 1:
         parser.error("--in-flight must be at least 1")
     with mobula.init():
-        total, running, next_batch, peak = 0, [], 0, 0
+        total = 0
+        running = []
+        next_batch = 0
+        peak = 0
         while running or next_batch < args.batches:
             while next_batch < args.batches and len(running) < args.in_flight:
                 running.append(process.remote(load.remote(next_batch)))

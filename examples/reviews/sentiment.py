@@ -43,7 +43,8 @@ class Model:
     """Naive Bayes over single words."""
 
     def __init__(self) -> None:
-        good, bad = Counter(words(GOOD)), Counter(words(BAD))
+        good = Counter(words(GOOD))
+        bad = Counter(words(BAD))
         known = good.keys() | bad.keys()
         total = [sum(c.values()) + len(known) for c in (good, bad)]
         self._weights = {w: math.log((good[w] + 1) / total[0]) - math.log((bad[w] + 1) / total[1]) for w in known}

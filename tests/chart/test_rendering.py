@@ -85,7 +85,8 @@ def test_mobula_has_the_flags_of_the_pods(default: dict[str, Object], name: str)
 
 
 def test_servers_find_each_other_before_they_are_ready(default: dict[str, Object]) -> None:
-    servers, members = default["StatefulSet/demo-server"], default["Deployment/demo-workers"]
+    servers = default["StatefulSet/demo-server"]
+    members = default["Deployment/demo-workers"]
     flags = flags_of(servers)
     addresses = [flags["--advertise"].replace("$(POD_NAME)", f"demo-server-{i}") for i in range(servers["spec"]["replicas"])]
     assert addresses[2] == "demo-server-2.demo-server.team.svc.cluster.local:6380"

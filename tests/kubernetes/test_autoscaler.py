@@ -4,7 +4,8 @@ import pytest
 from harness.kubectl import Namespace, Object, example
 from harness.waiting import wait_for
 
-HEAD, WORKERS = "ray.io/node-type=head", "ray.io/node-type=worker"
+HEAD = "ray.io/node-type=head"
+WORKERS = "ray.io/node-type=worker"
 
 # The head has no CPU, so each actor needs a worker pod.
 START_ACTORS = """

@@ -16,7 +16,8 @@ from harness.kubectl import Namespace, Object
 from harness.layout import CHECKOUT
 from harness.waiting import wait_for
 
-SERVERS, MEMBERS = "app.kubernetes.io/component=server", "app.kubernetes.io/component=member"
+SERVERS = "app.kubernetes.io/component=server"
+MEMBERS = "app.kubernetes.io/component=member"
 SMALL = {"requests": {"cpu": "50m", "memory": "100Mi"}}
 
 CREATE = """
@@ -115,7 +116,8 @@ def release(kube: Namespace) -> Iterator[Release]:
 def test_the_cluster_outlives_every_pod_a_volume_and_an_upgrade(kube: Namespace, release: Release) -> None:
     release.install(servers=3)
     servers, members = release.await_ready()
-    first_job, generated = release.run(CREATE), release.secrets()
+    first_job = release.run(CREATE)
+    generated = release.secrets()
     authority = kube.exec(servers[0], "sha256sum", "/var/lib/mobula/node/authority")
 
     for pod in [*servers, *members]:

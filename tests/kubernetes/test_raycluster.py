@@ -10,7 +10,8 @@ from harness.waiting import wait_for
 
 pytestmark = pytest.mark.usefixtures("kuberay")
 
-HEAD, WORKERS = "ray.io/node-type=head", "ray.io/node-type=worker"
+HEAD = "ray.io/node-type=head"
+WORKERS = "ray.io/node-type=worker"
 
 # Prints, for each live node, the pod and the group in its labels and what a task finds there. A large value travels to every node.
 SURVEY = """
@@ -35,7 +36,8 @@ print(json.dumps(found))
 
 def assert_tasks_run_in(kube: Namespace, pods: list[Object], driver: Object) -> None:
     def expected(pod: Object) -> Object:
-        name, group = pod["metadata"]["name"], pod["metadata"]["labels"]["ray.io/group"]
+        name = pod["metadata"]["name"]
+        group = pod["metadata"]["labels"]["ray.io/group"]
         return {"group": group, "cpus": 1, "host": name, "ip": pod["status"]["podIP"], "bytes": 1_000_000, "token": False}
 
     assert json.loads(kube.python(driver, SURVEY)) == {pod["metadata"]["name"]: expected(pod) for pod in pods}

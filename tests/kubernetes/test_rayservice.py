@@ -46,7 +46,8 @@ class Traffic:
 
 @contextlib.contextmanager
 def continuous_requests(host: str) -> Iterator[Traffic]:
-    traffic, stopped = Traffic(), threading.Event()
+    traffic = Traffic()
+    stopped = threading.Event()
 
     def send() -> None:
         while not stopped.wait(0.05):
@@ -125,7 +126,8 @@ def test_ten_upgrades_with_slow_replicas_on_workers_refuse_no_connection(kube: N
     spec["rayClusterConfig"]["headGroupSpec"]["rayStartParams"] = {"num-cpus": "0"}
     kube.apply(code, service)
     kube.wait("rayservice/greeter", "condition=Ready")
-    host, clusters = f"greeter-serve-svc.{kube.name}.svc.cluster.local", [active_cluster(kube)]
+    host = f"greeter-serve-svc.{kube.name}.svc.cluster.local"
+    clusters = [active_cluster(kube)]
     wait_for("the service has its address", lambda: not greet(host).startswith("failed"))
 
     with continuous_requests(host) as traffic:

@@ -48,7 +48,10 @@ def hide_proc() -> None:
         os.makedirs(place, exist_ok=True)
         checked(libc.mount(b"none", place.encode(), kind.encode(), 0, None), f"mount {place}")
     os.symlink(".links/self", "/proc/self")
-    create_ruleset, add_rule, restrict_self, path_beneath = 444, 445, 446, 1
+    create_ruleset = 444
+    add_rule = 445
+    restrict_self = 446
+    path_beneath = 1
     rights = 1 << 2 | 1 << 13  # reading files, and moving them, which Landlock always restricts
     rules = checked(libc.syscall(create_ruleset, struct.pack("Q", rights), 8, 0), "create the rules of Landlock")
     for place in [TEST_PROC, *(entry.path for entry in os.scandir("/") if entry.is_dir() and entry.name != "proc")]:
@@ -57,7 +60,11 @@ def hide_proc() -> None:
 
 
 def refuse_system_calls() -> None:
-    load_number, jump_if_equal, finish, allow, fail = 0x20, 0x15, 0x06, 0x7FFF0000, 0x00050000
+    load_number = 0x20
+    jump_if_equal = 0x15
+    finish = 0x06
+    allow = 0x7FFF0000
+    fail = 0x00050000
     column = ["x86_64", "aarch64"].index(os.uname().machine)
     steps = [(load_number, 0, 0, 0)]
     for name, numbers in REFUSED.items():
@@ -65,7 +72,8 @@ def refuse_system_calls() -> None:
         steps += [(jump_if_equal, 0, 1, numbers[column]), (finish, 0, 0, fail | error)]
     steps.append((finish, 0, 0, allow))
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
-    set_seccomp, mode_filter = 22, 2
+    set_seccomp = 22
+    mode_filter = 2
     checked(libc.prctl(set_seccomp, mode_filter, struct.pack("HP", len(steps), ctypes.addressof(code)), 0, 0), "install the seccomp filter")
 
 

@@ -36,7 +36,8 @@ class User:
     """A user whose home directory all machines share."""
 
     def __init__(self, login: Host, home: Path, environment: Path) -> None:
-        self._login, self.home = login, home
+        self._login = login
+        self.home = home
         self.env = {
             "HOME": str(home),
             "PATH": f"{environment}/bin:/usr/bin:/usr/sbin",
@@ -79,7 +80,8 @@ class Job:
     """A submitted job."""
 
     def __init__(self, user: User, id: str) -> None:
-        self.user, self.id = user, id
+        self.user = user
+        self.id = id
 
     def result(self) -> str | None:
         """Returns the job's state and exit status, such as ``FAILED 3``, or None if it has not finished."""

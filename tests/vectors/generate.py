@@ -44,9 +44,11 @@ def integer(n: int) -> bytes:
     if 0 <= n < 128 or -32 <= n < 0:
         return (n & 0xFF).to_bytes(1, "big")
     if n >= 0:
-        forms, signed = ((0xCC, 1), (0xCD, 2), (0xCE, 4), (0xCF, 8)), False
+        forms = ((0xCC, 1), (0xCD, 2), (0xCE, 4), (0xCF, 8))
+        signed = False
     else:
-        forms, signed = ((0xD0, 1), (0xD1, 2), (0xD2, 4), (0xD3, 8)), True
+        forms = ((0xD0, 1), (0xD1, 2), (0xD2, 4), (0xD3, 8))
+        signed = True
     for first, width in forms:
         try:
             return bytes([first]) + n.to_bytes(width, "big", signed=signed)
@@ -209,16 +211,36 @@ VALUES: list[tuple[str, dict[str, Any]]] = [
     ("arguments of a call: two integers", {"list": [{"int": "1"}, {"int": "100000"}]}),
     ("arguments of a call: a ref that the node resolves, and text", {"list": [{"nil": None}, {"text": "x"}]}),
     ("empty map", {"map": []}),
-    ("keys in the order of their encoded bytes: shorter text first", {"map": [
-        [{"text": "b"}, {"int": "1"}], [{"text": "aa"}, {"int": "2"}], [{"text": "a"}, {"int": "3"}], [{"text": ""}, {"int": "4"}],
-        [{"text": "k" * 32}, {"int": "5"}]]}),
-    ("keys of several types", {"map": [
-        [{"text": "x"}, {"int": "1"}], [{"int": "-1"}, {"int": "2"}], [{"int": "300"}, {"int": "3"}], [{"bool": True}, {"int": "4"}],
-        [{"float64": "1.5"}, {"int": "5"}]]}),
+    (
+        "keys in the order of their encoded bytes: shorter text first",
+        {
+            "map": [
+                [{"text": "b"}, {"int": "1"}],
+                [{"text": "aa"}, {"int": "2"}],
+                [{"text": "a"}, {"int": "3"}],
+                [{"text": ""}, {"int": "4"}],
+                [{"text": "k" * 32}, {"int": "5"}],
+            ]
+        },
+    ),
+    (
+        "keys of several types",
+        {
+            "map": [
+                [{"text": "x"}, {"int": "1"}],
+                [{"int": "-1"}, {"int": "2"}],
+                [{"int": "300"}, {"int": "3"}],
+                [{"bool": True}, {"int": "4"}],
+                [{"float64": "1.5"}, {"int": "5"}],
+            ]
+        },
+    ),
     ("a long key is not a buffer", {"map": [[{"text": "k" * 5000}, {"nil": None}]]}),
     ("map of 16", {"map": [[{"text": f"k{i}"}, {"int": str(i)}] for i in range(16)]}),
-    ("struct within a struct", {"map": [
-        [{"text": "Name"}, {"text": "a"}], [{"text": "Inner"}, {"map": [[{"text": "X"}, {"int": "1"}], [{"text": "Y"}, {"nil": None}]]}]]}),
+    (
+        "struct within a struct",
+        {"map": [[{"text": "Name"}, {"text": "a"}], [{"text": "Inner"}, {"map": [[{"text": "X"}, {"int": "1"}], [{"text": "Y"}, {"nil": None}]]}]]},
+    ),
     ("array of three float64", {"array": {"dtype": "float64", "shape": [3], "data": struct.pack("<3d", 1, 2.5, -3).hex()}}),
     ("array without elements", {"array": {"dtype": "int32", "shape": [0], "data": ""}}),
     ("array without dimensions", {"array": {"dtype": "uint8", "shape": [], "data": "07"}}),
@@ -226,22 +248,41 @@ VALUES: list[tuple[str, dict[str, Any]]] = [
     ("array with an empty dimension", {"array": {"dtype": "int64", "shape": [0, 300], "data": ""}}),
     ("array of 127 int64 is inline", {"array": {"dtype": "int64", "shape": [127], "data": ints(*range(127))}}),
     ("array of 128 int64 is a buffer", {"array": {"dtype": "int64", "shape": [128], "data": ints(*range(128))}}),
-    *[(f"array of {t}", {"array": {"dtype": t, "shape": [1], "data": "01" + "00" * (size - 1)}}) for t, size in (
-        ("bool", 1), ("int8", 1), ("int16", 2), ("uint16", 2), ("int32", 4), ("uint32", 4), ("uint64", 8), ("bfloat16", 2),
-        ("float32", 4), ("complex64", 8), ("complex128", 16))],
+    *[
+        (f"array of {t}", {"array": {"dtype": t, "shape": [1], "data": "01" + "00" * (size - 1)}})
+        for t, size in (
+            ("bool", 1),
+            ("int8", 1),
+            ("int16", 2),
+            ("uint16", 2),
+            ("int32", 4),
+            ("uint32", 4),
+            ("uint64", 8),
+            ("bfloat16", 2),
+            ("float32", 4),
+            ("complex64", 8),
+            ("complex128", 16),
+        )
+    ],
     ("complex number", {"complex128": ["1.5", "-2.0"]}),
     ("complex number of 32-bit floats", {"complex64": ["0.5", "1.0"]}),
-    *[(f"time {s}.{n:09}", {"time": {"seconds": str(s), "nanoseconds": n}}) for s, n in (
-        (0, 0), (2**32 - 1, 0), (2**32, 0), (1, 1), (2**34 - 1, 999_999_999), (2**34, 0), (-1, 0), (-62135596800, 0))],
+    *[
+        (f"time {s}.{n:09}", {"time": {"seconds": str(s), "nanoseconds": n}})
+        for s, n in ((0, 0), (2**32 - 1, 0), (2**32, 0), (1, 1), (2**34 - 1, 999_999_999), (2**34, 0), (-1, 0), (-62135596800, 0))
+    ],
     ("duration", {"duration": "1500000000"}),
     ("negative duration", {"duration": "-1"}),
     ("error", {"error": "no such file"}),
     ("ref", {"ref": OBJECT}),
     ("actor handle", {"actor": {"id": ACTOR, "class": "optim.ParameterServer"}}),
-    ("refs are numbered in the order of the sorted map", {"map": [
-        [{"text": "b"}, {"ref": OBJECT}], [{"text": "a"}, {"actor": {"id": ACTOR, "class": "C"}}], [{"text": "c"}, {"ref": OBJECT}]]}),
-    ("buffers are numbered in the order of the sorted map", {"map": [
-        [{"text": "b"}, {"bytes": "01" * 4096}], [{"text": "a"}, {"bytes": "02" * 4096}]]}),
+    (
+        "refs are numbered in the order of the sorted map",
+        {"map": [[{"text": "b"}, {"ref": OBJECT}], [{"text": "a"}, {"actor": {"id": ACTOR, "class": "C"}}], [{"text": "c"}, {"ref": OBJECT}]]},
+    ),
+    (
+        "buffers are numbered in the order of the sorted map",
+        {"map": [[{"text": "b"}, {"bytes": "01" * 4096}], [{"text": "a"}, {"bytes": "02" * 4096}]]},
+    ),
     ("protobuf message", {"protobuf": {"name": "google.protobuf.Duration", "data": "0805"}}),
     ("protobuf message in a buffer", {"protobuf": {"name": "google.protobuf.BytesValue", "data": "0a8320" + "00" * 4099}}),
 ]
@@ -346,10 +387,7 @@ def document() -> str:
     values += [vector(name, v, decode_only=True, not_portable=v["pickle"]["type"]) for name, v in PICKLES]
     malformed = [{"name": n, "meta": m.hex(), "buffers": [b.hex() for b in bs], "refs": ""} for n, m, bs in MALFORMED]
     sections = {"values": values, "malformed": malformed, "stored": stored_vectors(), "stored_malformed": broken_blocks()}
-    lines = [
-        f'"{section}": [\n' + ",\n".join(json.dumps(v, ensure_ascii=False) for v in vectors) + "\n]"
-        for section, vectors in sections.items()
-    ]
+    lines = [f'"{section}": [\n' + ",\n".join(json.dumps(v, ensure_ascii=False) for v in vectors) + "\n]" for section, vectors in sections.items()]
     return "{\n" + ",\n".join(lines) + "\n}\n"
 
 

@@ -43,7 +43,8 @@ def features(package: str = "mobula") -> list[str]:
     described: dict[int, object] = {}  # An object with several names is described once. The values keep the ids in use.
     for module, names in offered.items():
         for name in sorted(names):
-            value, path = getattr(module, name), f"{module.__name__}:{name}"
+            value = getattr(module, name)
+            path = f"{module.__name__}:{name}"
             if id(value) in described or not _is_from(value, package):
                 lines.append(path)
             else:

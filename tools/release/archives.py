@@ -14,8 +14,11 @@ def write_archive(archive: Path, files: Iterable[Path], time: int) -> None:
     folder = archive.name.removesuffix(".tar.gz")
     with gzip.GzipFile(archive, "wb", mtime=time) as compressed, tarfile.open(fileobj=compressed, mode="w") as tar:
         for file in sorted(files, key=lambda file: file.name):
-            entry, status = tarfile.TarInfo(f"{folder}/{file.name}"), file.stat()
-            entry.size, entry.mtime, entry.mode = status.st_size, time, 0o755 if status.st_mode & 0o100 else 0o644
+            entry = tarfile.TarInfo(f"{folder}/{file.name}")
+            status = file.stat()
+            entry.size = status.st_size
+            entry.mtime = time
+            entry.mode = 0o755 if status.st_mode & 0o100 else 0o644
             with file.open("rb") as content:
                 tar.addfile(entry, content)
 

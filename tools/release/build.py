@@ -70,7 +70,8 @@ class Release:
 
     def build_archive(self, platform: Platform) -> None:
         """Compiles a platform's executables, and packs them."""
-        programs, flags = self.programs(platform), f"-ldflags=-s -w -X main.version={self.build_version}"
+        programs = self.programs(platform)
+        flags = f"-ldflags=-s -w -X main.version={self.build_version}"
         run("go", "build", flags, "-o", f"{programs}/", *PROGRAMS, cwd=self.source, env=platform.go_environment())
         files = [*programs.iterdir(), self.source / "LICENSE", self.source / licenses.NAME]
         write_archive(self.packages / f"mobula-{self.version}-{platform}.tar.gz", files, self.time)

@@ -60,7 +60,8 @@ def build_version(root: Path) -> str:
 def copy_tracked(root: Path, target: Path) -> None:
     """Copies the files that git tracks, with their uncommitted changes. The copies' permissions do not depend on the checkout's."""
     for name in filter(None, run("git", "ls-files", "-z", cwd=root).split("\0")):
-        file, copy = root / name, target / name
+        file = root / name
+        copy = target / name
         if file.is_file():  # The deletion of a file may be uncommitted.
             copy.parent.mkdir(parents=True, exist_ok=True)
             shutil.copyfile(file, copy)

@@ -50,7 +50,8 @@ def test_the_version_is_set_in_one_place(versioned: Path) -> None:
 
 
 def test_different_sources_have_different_versions(tmp_path: Path) -> None:
-    root, release = tmp_path / "mobula", read_version(ROOT)
+    root = tmp_path / "mobula"
+    release = read_version(ROOT)
     for name in ("tools/version.sh", "internal/version/version.go", "go.mod"):
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, root / name)
@@ -81,7 +82,8 @@ def test_a_module_without_a_licence_is_refused(tmp_path: Path) -> None:
 
 
 def test_an_archive_does_not_depend_on_the_times_and_the_umask_of_its_files(tmp_path: Path) -> None:
-    program, archive = tmp_path / "program", tmp_path / "tool-1.tar.gz"
+    program = tmp_path / "program"
+    archive = tmp_path / "tool-1.tar.gz"
     program.write_text("code")
     built = []
     for mode in (0o700, 0o775):

@@ -24,7 +24,8 @@ LINUX = [platform for platform in PLATFORMS if platform.system == "linux"]
 MACOS = [platform for platform in PLATFORMS if platform.system == "darwin"]
 MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 ELF_MACHINES = {"amd64": "X86-64", "arm64": "AArch64"}
-MACH_O_MAGIC, MACH_O_CPUS = 0xFEEDFACF, {"amd64": 0x01000007, "arm64": 0x0100000C}
+MACH_O_MAGIC = 0xFEEDFACF
+MACH_O_CPUS = {"amd64": 0x01000007, "arm64": 0x0100000C}
 
 
 @functools.cache
@@ -75,7 +76,8 @@ def test_a_macos_executable_has_its_architecture(platform: Platform, program: st
 
 @pytest.mark.parametrize("platform", LINUX, ids=str)
 def test_a_linux_executable_prints_the_version(platform: Platform, tmp_path: Path) -> None:
-    machine, emulator = MACHINES[platform.arch], []
+    machine = MACHINES[platform.arch]
+    emulator = []
     if machine != host.machine():
         emulator = [shutil.which(f"qemu-{machine}-static") or pytest.skip(f"qemu-{machine}-static is not on PATH")]
     program = tmp_path / "mobula"
@@ -101,7 +103,8 @@ def test_the_packages_of_a_platform_have_the_same_executable_and_licences(platfo
     assert files["LICENSE"] == LICENSE
     for expected in (b"The Go Authors", b"github.com/hashicorp/raft@", b"Mozilla Public License", b"svelte"):
         assert expected in files["LICENSE-THIRD-PARTY"]
-    npm, licences = contents(f"mobula-{platform.npm}-{VERSION}.tgz"), f"mobula-{VERSION}.dist-info/licenses"
+    npm = contents(f"mobula-{platform.npm}-{VERSION}.tgz")
+    licences = f"mobula-{VERSION}.dist-info/licenses"
     assert [name for name in ("mobula", "LICENSE", "LICENSE-THIRD-PARTY") if npm[name] != files[name]] == []
     package = json.loads(npm["package.json"])
     assert (package["version"], [*package["os"], *package["cpu"]]) == (VERSION, platform.npm.split("-"))

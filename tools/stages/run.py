@@ -73,7 +73,8 @@ class Runner:
 
     def _make(self, stage: Stage) -> Result:
         directory = self.output / stage.name
-        log, report_directory = directory / "log", directory / "reports"
+        log = directory / "log"
+        report_directory = directory / "reports"
         shutil.rmtree(directory, ignore_errors=True)
         report_directory.mkdir(parents=True)
         command = ["make", *stage.arguments]

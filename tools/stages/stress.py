@@ -116,7 +116,8 @@ def _load(processes: int) -> Iterator[None]:
 
 def _repeat(batches: Sequence[Batch], count: int, limit_s: float, log: Path) -> str:
     """Runs the batches in turn, so that each gets its share of the time. Returns the first problem, or an empty text."""
-    deadline, stop = time.monotonic() + limit_s, threading.Event()
+    deadline = time.monotonic() + limit_s
+    stop = threading.Event()
     process.stop_on_signals(stop)
     for run in range(1, count + 1):
         for batch in batches:

@@ -127,7 +127,8 @@ class _Finder:
             return None
         spec = ModuleSpec(fullname, _Loader(), is_package=True)  # type: ignore[arg-type]  # Importing importlib.abc would slow every start.
         if directory := _drop_in():
-            spec.origin, spec.submodule_search_locations = os.path.join(directory, "__init__.py"), [directory]
+            spec.origin = os.path.join(directory, "__init__.py")
+            spec.submodule_search_locations = [directory]
         return spec
 
     def find_distributions(self, context: "DistributionFinder.Context") -> "list[Distribution]":

@@ -198,7 +198,8 @@ def _quick_workers(request: pytest.FixtureRequest) -> Iterator[None]:
 
             patch.syspath_prepend(_TESTS / "in_workers")
             used = {value.__name__ for value in vars(request.module).values() if isinstance(value, ModuleType)}
-            warm, variables = used & _WARM, {}
+            warm = used & _WARM
+            variables = {}
             if request.path.is_relative_to(_TESTS / "libraries"):
                 warm.update(*(_WARM_IN_LIBRARIES.get(name, ()) for name in (request.path.parent.name, *used)))
                 variables = preload._QUIET

@@ -22,7 +22,8 @@ TOUCHED_BYTES = 3 << 30
 FLOATS = (1 << 20) // 8
 STEPS = 5 if QUICK else 250
 PARTITIONS = 4 if QUICK else 32
-FRAMES, ROWS = 4 if QUICK else 100, 100_000
+FRAMES = 4 if QUICK else 100
+ROWS = 100_000
 SETTLE_SECONDS = 0.3
 """The pause before a run, in which a system can free the values of the run before."""
 
@@ -45,7 +46,8 @@ def node() -> Iterator[None]:
 
 def page_faults() -> dict[int, int]:
     """Returns the minor page faults of the driver and of each process below it, by process id."""
-    faults, driver = {}, psutil.Process()
+    faults = {}
+    driver = psutil.Process()
     for process in (driver, *driver.children(recursive=True)):
         with contextlib.suppress(OSError):  # the process has exited
             faults[process.pid] = int(Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()[7])
@@ -56,9 +58,11 @@ def repeat(title: str, values: int, work: Callable[[], Any], is_right: Callable[
     """Records the time and the page faults of each run of a workload that stores so many values."""
     for run in ("first", "second"):
         time.sleep(SETTLE_SECONDS)
-        before, start = page_faults(), time.perf_counter()
+        before = page_faults()
+        start = time.perf_counter()
         result = work()
-        seconds, after = time.perf_counter() - start, page_faults()
+        seconds = time.perf_counter() - start
+        after = page_faults()
         if not is_right(result):
             raise AssertionError(f"wrong result: {title}")
         del result
@@ -90,7 +94,8 @@ def train(server: Any) -> None:
 
 def parameter_server() -> None:
     with node():
-        server, trainer = ray.remote(num_cpus=0)(ParameterServer).remote(), ray.remote(train)
+        server = ray.remote(num_cpus=0)(ParameterServer).remote()
+        trainer = ray.remote(train)
         ray.get(server.reset.remote())
         repeat(
             "Parameter server",
@@ -110,7 +115,8 @@ def add_up(*pieces: np.ndarray) -> list[float]:
 
 def shuffle() -> None:
     with node():
-        mapper, reducer = ray.remote(num_returns=PARTITIONS)(partition), ray.remote(add_up)
+        mapper = ray.remote(num_returns=PARTITIONS)(partition)
+        reducer = ray.remote(add_up)
 
         def work() -> Any:
             pieces = [mapper.remote(source) for source in range(PARTITIONS)]

@@ -57,7 +57,8 @@ def pss_gigabytes() -> float:
 
 def timed(work: Callable[[], Any], is_right: Callable[[Any], bool]) -> Figures:
     """Returns the elapsed time and the CPU time of the work. Raises AssertionError if its result is wrong."""
-    cpu, start = cpu_seconds(), time.perf_counter()
+    cpu = cpu_seconds()
+    start = time.perf_counter()
     result = work()
     figures = {"seconds": time.perf_counter() - start, "cpu": cpu_seconds() - cpu}
     if not is_right(result):

@@ -11,9 +11,11 @@ import torch
 from measuring import Figures, pss_gigabytes, run, start_workers, timed
 from sample import QUICK, main
 
-LAYERS, WIDTH = 2 if QUICK else 50, 1000
+LAYERS = 2 if QUICK else 50
+WIDTH = 1000
 """Fifty square matrices of float32 have 200 MB."""
-VERSIONS, READERS = 3, 4
+VERSIONS = 3
+READERS = 4
 PAGE_ELEMENTS = 4096 // 4
 PROCESSES = 2 if QUICK else 8
 

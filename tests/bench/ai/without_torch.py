@@ -30,7 +30,8 @@ def double(number: int) -> int:
 
 
 def options(system: Any) -> Figures:
-    remote, numbers = system.ray.remote(double), range(20 if QUICK else 4_000)
+    remote = system.ray.remote(double)
+    numbers = range(20 if QUICK else 4_000)
     start_workers(system, None)
     return timed(lambda: system.get([remote.options(name=f"call {i}").remote(i) for i in numbers]), lambda got: got == list(map(double, numbers)))
 

@@ -101,12 +101,15 @@ def await_final_record(path: Path) -> None:
 
 def run(directory: Path, seconds: float, *, page: bool = False, history: Path | None = None) -> Run:
     """Runs one job on a node. If the node records it in ``history``, the run lasts until the record is complete."""
-    pid, done = int((directory / "pid").read_text()), threading.Event()
+    pid = int((directory / "pid").read_text())
+    done = threading.Event()
     with mobula.init(str(directory)), ThreadPoolExecutor(1) as pool:
         empty = mobula.remote(lambda: None)
         mobula.get([empty.remote() for _ in range(BATCH)])
         job = mobula.get_runtime_context().get_job_id()
-        tasks, before, end = 0, cpu_seconds(pid), time.monotonic() + seconds
+        tasks = 0
+        before = cpu_seconds(pid)
+        end = time.monotonic() + seconds
         polling = pool.submit(poll, directory, base64.b64encode(bytes.fromhex(job)).decode(), done) if page else None
         try:
             while time.monotonic() < end:

@@ -15,7 +15,9 @@ from pathlib import Path
 
 from sample import QUICK, main, record
 
-FILE_ROWS, COLUMNS = 100_000 if QUICK else 1_000_000, 8  # 64 MB
+# 64 MB
+FILE_ROWS = 100_000 if QUICK else 1_000_000
+COLUMNS = 8
 
 
 def write_files(folder: Path, count: int) -> None:
@@ -44,7 +46,9 @@ def weighed(case: str) -> Iterator[None]:
     """Records the peak of memory, looking five times a second."""
     import psutil
 
-    done, me, sums = threading.Event(), psutil.Process(), [0]
+    done = threading.Event()
+    me = psutil.Process()
+    sums = [0]
 
     def watch() -> None:
         while not done.wait(0.2):
@@ -63,12 +67,14 @@ def weighed(case: str) -> Iterator[None]:
 
 def pipelines() -> None:
     """Measures a scan of 512 MB, and then other pipelines on a quarter of it."""
-    folder, count = Path("numbers").absolute(), 4 if QUICK else 8
+    folder = Path("numbers").absolute()
+    count = 4 if QUICK else 8
     writer = multiprocessing.get_context("fork").Process(target=write_files, args=(folder, count))  # whose memory is not the driver's
     writer.start()
     writer.join()
     some = [str(folder / f"{n}.parquet") for n in range(count // 4)]
-    rows, size = len(some) * FILE_ROWS, f"{64 * len(some)} MB"
+    rows = len(some) * FILE_ROWS
+    size = f"{64 * len(some)} MB"
 
     import ray
     import ray.data

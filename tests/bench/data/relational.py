@@ -15,7 +15,8 @@ from pathlib import Path
 
 from sample import QUICK, main, record
 
-FILES, ROWS_PER_KEY = 20, 10
+FILES = 20
+ROWS_PER_KEY = 10
 QUERIES = {
     "groupby": "SELECT key, sum(amount), count(*) FROM 'facts/*.parquet' GROUP BY key",
     "join": "SELECT key, amount, weight FROM 'facts/*.parquet' JOIN 'keys.parquet' USING (key)",
@@ -29,7 +30,8 @@ def write_files(rows: int, as_text: bool) -> None:
     import pyarrow.compute as pc
     import pyarrow.parquet as pq
 
-    random, count = np.random.default_rng(0), rows // ROWS_PER_KEY
+    random = np.random.default_rng(0)
+    count = rows // ROWS_PER_KEY
     keys = pa.array(random.permutation(count))
     if as_text:
         keys = pc.binary_join_element_wise("user", keys.cast("string"), "-")
@@ -44,7 +46,8 @@ def cpu_seconds() -> float:
     """Returns the CPU time of this process and its descendants, including those that have exited."""
     import psutil
 
-    me, total = psutil.Process(), 0.0
+    me = psutil.Process()
+    total = 0.0
     for process in [me, *me.children(recursive=True)]:
         with contextlib.suppress(psutil.NoSuchProcess):
             times = process.cpu_times()

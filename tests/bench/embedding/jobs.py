@@ -64,7 +64,8 @@ def in_a_loop(model: str, source: str, target: str) -> None:
     import pyarrow as pa
     import pyarrow.parquet as pq
 
-    encoder, batches = load(model), []
+    encoder = load(model)
+    batches = []
     for batch in pq.read_table(source).to_batches(BATCH_ROWS):
         vectors = encoder.encode(batch["text"].to_pylist())
         batches.append(batch.append_column("embedding", pa.FixedSizeListArray.from_arrays(vectors.reshape(-1), vectors.shape[1])))

@@ -12,7 +12,8 @@ import jobs
 from sample import BUILT, QUICK, main, record
 
 TEXTS = 16 if QUICK else 1000
-DIMENSIONS, FILES = 384, 8
+DIMENSIONS = 384
+FILES = 8
 WORDS = """
     the a of and in to with for on after before under city river market garden school engine letter window doctor farmer teacher child
     builds opens carries finds sells repairs watches writes old new small heavy quiet bright early often rarely winter morning price
@@ -49,7 +50,8 @@ def measure(system: str, source: Path, target: Path) -> tuple[float, float]:
     """Runs a program, and returns its seconds and its peak memory in MB. The memory is sampled twice a second."""
     import psutil
 
-    began, peak = time.perf_counter(), 0
+    began = time.perf_counter()
+    peak = 0
     program = subprocess.Popen([sys.executable, jobs.__file__, jobs.JOBS[system].__name__, BUILT / "model", source, target])
     root = psutil.Process(program.pid)
     processes = {root}
@@ -83,7 +85,8 @@ def with_peers() -> None:
 
     # This fills the page cache. If this process loaded torch, a share of torch's pages would not count for the programs.
     subprocess.run([sys.executable, "-c", f"import jobs; jobs.load({str(BUILT / 'model')!r})"], cwd=Path(__file__).parent, check=True)
-    source, expected = Path("texts").absolute(), None
+    source = Path("texts").absolute()
+    expected = None
     texts = write_texts(source, TEXTS)
     for system, job in jobs.JOBS.items():
         target = source.with_name(job.__name__)

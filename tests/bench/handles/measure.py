@@ -74,7 +74,8 @@ def paused(nodes: list[Any]) -> Generator[None]:
 def one_round(ray: Any, table: str, handles: dict[str, Any]) -> None:
     """Calls the actors in turn, so that a change of the machine's speed affects all of them, and records the median time of each."""
     times: dict[str, list[float]] = {case: [] for case in handles}
-    end, number = time.monotonic() + ROUND_SECONDS, 0
+    end = time.monotonic() + ROUND_SECONDS
+    number = 0
     while not number or time.monotonic() < end:
         number += 1
         for case, handle in random.sample(list(handles.items()), len(handles)):  # A fixed order could follow the time slices of the kernel.

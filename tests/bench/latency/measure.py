@@ -10,7 +10,8 @@ import sys
 from sample import QUICK, ROOT, main, record
 from support.hosts import hosts, unavailable
 
-CPUS, TASK_SECONDS = 8, 0.02
+CPUS = 8
+TASK_SECONDS = 0.02
 PROGRAM = """
 import sys, time, mobula
 
@@ -34,7 +35,8 @@ def measure() -> None:
     if reason := unavailable():
         sys.exit(reason)
     with hosts(str(ROOT / "bin/mobula")) as group:
-        head, member = group.add("head"), group.add("member")
+        head = group.add("head")
+        member = group.add("member")
         join = head.must(f"mobula up --detach --listen {head.address} --cpus 0").splitlines()[-1]
         member.must(f"{join} --detach --cpus {CPUS}")
         head.write("main.py", PROGRAM)

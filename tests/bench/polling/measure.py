@@ -25,7 +25,8 @@ SECONDS = 0.15
 
 def rate(step: Callable[[], object]) -> float:
     """Repeats a step, and returns the steps per second."""
-    start, count = time.perf_counter(), 0
+    start = time.perf_counter()
+    count = 0
     while (elapsed := time.perf_counter() - start) < SECONDS:
         step()
         count += 1

@@ -22,9 +22,11 @@ SKIPPED = ("actors started", "start of 100 actors (s)") if SYSTEM == "Ray" else 
 def rates(call: Callable[[], object], operations: float) -> list[float]:
     """Returns the operations per second of each round. Like Ray's timer, it reads the clock about ten times in a round."""
     found: list[float] = []
-    step, deadline = 1, time.perf_counter() + CASE_SECONDS
+    step = 1
+    deadline = time.perf_counter() + CASE_SECONDS
     while len(found) < 2 or (len(found) <= ROUNDS and time.perf_counter() < deadline):
-        calls, start = 0, time.perf_counter()
+        calls = 0
+        start = time.perf_counter()
         while not calls or time.perf_counter() - start < ROUND_SECONDS:
             for _ in range(step):
                 call()
@@ -42,7 +44,8 @@ def measure(table: str, start: Callable[[Any], Callable[[], None]], cases: Seque
         for name, count, prepare in cases[:2] if QUICK else cases:
             if name in SKIPPED:
                 continue
-            call, large = prepare(kit), "gigabytes" in name
+            call = prepare(kit)
+            large = "gigabytes" in name
             for _ in range(3 if large else 0):  # The first puts touch new memory, which a case of `new_processes` measures.
                 call()
             record(table, name, "GB/s" if large else "/s", *rates(call, count if count > 0 else -count * kit.servers))

@@ -21,7 +21,8 @@ from sample import QUICK, main, record
 import mobula
 from mobula import data
 
-CPUS, FILES = 2, 10
+CPUS = 2
+FILES = 10
 ROWS, MANY_ROWS = (2_000, 1_000_000) if QUICK else (8_000, 3_000_000)
 ROW_SECONDS = 0.001
 KILLED_AT = 0.9
@@ -63,7 +64,9 @@ class Pipeline:
     """An input with ids in random order, and the runs that process it."""
 
     def __init__(self, folder: Path, rows: int, function: str, *, text_ids: bool = False) -> None:
-        self.folder, self.rows, self.function = folder, rows, function
+        self.folder = folder
+        self.rows = rows
+        self.function = function
         (folder / "in").mkdir(parents=True)
         (folder / "calls").touch()
         for index, numbers in enumerate(np.array_split(np.random.default_rng(0).permutation(rows), FILES)):
@@ -80,7 +83,8 @@ class Pipeline:
 
     def kill_late(self) -> None:
         """Starts a run, and kills its driver, its node and its workers when the function has seen 90 % of the rows."""
-        driver, deadline = self._start("on"), time.monotonic() + LIMIT_SECONDS
+        driver = self._start("on")
+        deadline = time.monotonic() + LIMIT_SECONDS
         try:
             while self.calls() < KILLED_AT * self.rows:
                 if driver.poll() is not None or time.monotonic() > deadline:
@@ -91,7 +95,9 @@ class Pipeline:
 
     def finish(self, checkpoints: str = "on", *, measures_memory: bool = False) -> tuple[float, int]:
         """Runs to the end, and checks the output. Returns the seconds of the write, and the peak bytes of all processes."""
-        driver, deadline, peak = self._start(checkpoints), time.monotonic() + LIMIT_SECONDS, 0
+        driver = self._start(checkpoints)
+        deadline = time.monotonic() + LIMIT_SECONDS
+        peak = 0
         try:
             while driver.poll() is None and time.monotonic() < deadline:
                 with contextlib.suppress(psutil.Error):

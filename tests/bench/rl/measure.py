@@ -75,13 +75,15 @@ def serving() -> None:
             from ray.rllib.algorithms.ppo import PPOConfig
 
             config = PPOConfig().environment("CartPole-v1").env_runners(num_env_runners=0).rl_module(model_config={"fcnet_hiddens": [64, 64]})
-            self.module, self.tensor = config.build_algo().get_module(), torch.tensor
+            self.module = config.build_algo().get_module()
+            self.tensor = torch.tensor
 
         def act(self, states):
             return self.module.forward_inference({"obs": self.tensor(states)})["action_dist_inputs"].argmax(1).numpy()
 
     ray.init(num_cpus=2, include_dashboard=False)
-    server, states = Server.remote(), np.random.default_rng(0).standard_normal((64, 4), np.float32)
+    server = Server.remote()
+    states = np.random.default_rng(0).standard_normal((64, 4), np.float32)
     ray.get(server.act.remote(states))
     start = time.perf_counter()
     answered = sum(len(ray.get(server.act.remote(states))) for _ in range(10 if QUICK else 2000))

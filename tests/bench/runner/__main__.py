@@ -59,8 +59,11 @@ def main(arguments: list[str]) -> int:
     if options.pages:
         update_pages()
         return 0
-    commit, machine, results = provenance.commit(), provenance.machine(), []
-    saved, interrupted = True, False
+    commit = provenance.commit()
+    machine = provenance.machine()
+    results = []
+    saved = True
+    interrupted = False
     for name, suite in chosen(options).items():
         date = datetime.now(UTC).isoformat(timespec="seconds")
         result = Result(suite=name, commit=commit, date=date, machine=machine, versions={}, quick=options.quick)

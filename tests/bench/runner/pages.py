@@ -71,7 +71,8 @@ def write(root: Path) -> None:
 
 def problems(root: Path) -> list[str]:
     """Reports stale pages, unknown names in markers, samples that no page shows, and results from different machines."""
-    results, pages = recorded(root), generate(root)
+    results = recorded(root)
+    pages = generate(root)
     stale = [path.relative_to(root) for path, text in pages.items() if path.read_text() != text]
     found = [f"{path} differs from the results: run `make bench BENCH_FLAGS=--pages`" for path in stale]
     if len(machines := sorted({result.machine for result in results.values()})) > 1:

@@ -29,11 +29,13 @@ def commit() -> str:
 def machine() -> str:
     """Describes the processor, the memory and the kernel."""
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
-    cpus, gibibytes = len(os.sched_getaffinity(0)), psutil.virtual_memory().total / (1 << 30)
+    cpus = len(os.sched_getaffinity(0))
+    gibibytes = psutil.virtual_memory().total / (1 << 30)
     return f"{model[1] if model else platform.machine()}, {cpus} CPUs, {gibibytes:.0f} GiB, Linux {platform.release().partition('-')[0]}"
 
 
 def versions(packages: list[str]) -> dict[str, str]:
     """Returns the versions of the three languages, and of Python packages."""
-    go, node = output("go", "env", "GOVERSION").removeprefix("go"), output("node", "--version").removeprefix("v")
+    go = output("go", "env", "GOVERSION").removeprefix("go")
+    node = output("node", "--version").removeprefix("v")
     return {"Go": go, "CPython": platform.python_version(), "Node.js": node} | {name: version(name) for name in packages}

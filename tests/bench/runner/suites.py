@@ -36,7 +36,8 @@ def go_build(folder: str) -> str:
 
 def workloads() -> list[Step]:
     tasks = "short long graph dicts metg-independent metg-graph"
-    every, call = f"empty once actor {tasks}", "workloads/measure.py measure"
+    every = f"empty once actor {tasks}"
+    call = "workloads/measure.py measure"
     return [
         script("Mobula", f"{call} {every}", 3),
         script("Ray", f"{call} {every}", 3),
@@ -50,7 +51,8 @@ def workloads() -> list[Step]:
 
 def ai() -> list[Step]:
     """The actors have their own step, so that they find no worker that has imported torch."""
-    torch, plain = "ai/with_torch.py measure", "ai/without_torch.py measure"
+    torch = "ai/with_torch.py measure"
+    plain = "ai/without_torch.py measure"
     every = [f"{torch} weights writes tensors max-calls", f"{torch} actors", f"{plain} dataclass options calls"]
     return [
         *(script(system, call) for call in every for system in ("Mobula", "Ray")),
@@ -66,7 +68,8 @@ def large_values() -> list[Step]:
 
 
 def call_path() -> list[Step]:
-    builds, rounds = {"Mobula": BUILT, "bc73409": BUILT / "baseline"}, 5
+    builds = {"Mobula": BUILT, "bc73409": BUILT / "baseline"}
+    rounds = 5
     programs = {"calls": "tasks calls task call short", "simulation": "lock"}
     return [
         *(

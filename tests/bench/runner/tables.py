@@ -22,7 +22,8 @@ def figure(cell: Cell | None, with_range: bool) -> str:
     if not cell.values:
         return "none found"
     text = f"{number(median(cell.values))} {cell.unit}".strip().replace(" /", "/")
-    low, high = number(min(cell.values)), number(max(cell.values))
+    low = number(min(cell.values))
+    high = number(max(cell.values))
     return f"{text} ({low} to {high})" if with_range and low != high else text
 
 

@@ -85,7 +85,8 @@ def python_driver(address: str) -> Generator[Driver]:
 def go_driver(address: str) -> Generator[Driver]:
     """Starts main.go as a driver."""
     with subprocess.Popen([BUILT / "scaling", address], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
-        requests, answers = process.stdin, process.stdout
+        requests = process.stdin
+        answers = process.stdout
         if requests is None or answers is None or not answers.readline():
             raise RuntimeError("the Go driver has not connected")
 
@@ -116,8 +117,10 @@ def shares(size: str) -> None:
         address = nodes[0].address
         with go_driver(address) if SYSTEM == "Mobula in Go" else python_driver(address) as run:
             for workload in WORKLOADS:
-                rounds, managers = workload.rounds(cpus), [] if SYSTEM == "Ray" else nodes
-                machine_before, managers_before = machine_seconds(), node_seconds(managers)
+                rounds = workload.rounds(cpus)
+                managers = [] if SYSTEM == "Ray" else nodes
+                machine_before = machine_seconds()
+                managers_before = node_seconds(managers)
                 share = sum(map(sum, rounds)) / cpus / run(rounds)
                 case = f"{count} nodes: {workload.name}"
                 record("shares", case, "", share)
@@ -136,7 +139,8 @@ def costs(size: str) -> None:
             [0.0] * (100 if QUICK else 100_000)
         ] * 3  # A node's first thousands of tasks cost more, and in a large cluster they are a large share of these.
         for name, rounds in (("20 ms", [[0.02] * (100 * cpus)]), ("empty", empty), ("empty, again", empty)):
-            roles, tasks = ([owner], executors, [head]), sum(map(len, rounds))
+            roles = ([owner], executors, [head])
+            tasks = sum(map(len, rounds))
             before = [node_seconds(role) for role in roles]
             rate = tasks / run(rounds)
             case = f"{name}; executor nodes: {count}"

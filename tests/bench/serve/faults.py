@@ -297,7 +297,8 @@ def print_logs(root: Path) -> None:
 def under_faults() -> None:
     with tempfile.TemporaryDirectory(prefix="serve", ignore_cleanup_errors=True) as folder, contextlib.ExitStack() as stack:
         root = Path(folder)
-        log, cluster = root / "begun", Cluster(root)
+        log = root / "begun"
+        cluster = Cluster(root)
         stack.callback(print_logs, root)
         stack.callback(cluster.stop)
         for name in ("server1", "server2", "server3", "member1", "member2"):

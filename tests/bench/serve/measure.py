@@ -56,7 +56,8 @@ def serving() -> None:
     record("ray", "64 connections", "requests/s", load("/", 64)["per_second"])
     record("ray", "1 connection, median", "ms", load("/", 1)["median_ms"])
 
-    calls, began = 0, time.perf_counter()
+    calls = 0
+    began = time.perf_counter()
     while time.perf_counter() - began < SECONDS:
         calls += len([response.result() for response in [handle.double.remote(n) for n in range(64)]])
     record("ray", "a handle, 64 at a time", "calls/s", calls / (time.perf_counter() - began))

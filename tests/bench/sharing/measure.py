@@ -17,7 +17,8 @@ from pathlib import Path
 from sample import QUICK, SYSTEM, main, record
 from scaling.measure import cluster_of
 
-NODES, CPUS_PER_NODE = 4, 2
+NODES = 4
+CPUS_PER_NODE = 2
 TASK_SECONDS = (0.25, 0.5, 1.0)  # the mean for each job
 BACKLOG_SECONDS = 1000  # the CPU time that each job submits
 WARM_UP_SECONDS, WINDOW_SECONDS, LATE_LIMIT_SECONDS = (0, 1, 2) if QUICK else (5, 12, 15)
@@ -35,7 +36,9 @@ def run_backlog(address: str, seconds: str, log: str) -> None:
     """Is the driver of a job with a backlog. It creates the log when it has submitted all tasks."""
     ray = importlib.import_module("ray")
     ray.init(address=address, log_to_driver=False)
-    task, mean, draw = ray.remote(occupy), float(seconds), random.Random(0)
+    task = ray.remote(occupy)
+    mean = float(seconds)
+    draw = random.Random(0)
     refs = [task.remote(mean * draw.uniform(0.5, 1.5), log) for _ in range(int(BACKLOG_SECONDS / mean))]
     Path(log).touch()
     ray.get(refs)

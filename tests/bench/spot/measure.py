@@ -127,7 +127,9 @@ def measure() -> None:
 
     def replace_nodes() -> tuple[int, int]:
         """Returns how many nodes were killed, and how many have failed to start. A slow start delays the next kill."""
-        began, killed, failed = time.monotonic(), 0, 0
+        began = time.monotonic()
+        killed = 0
+        failed = 0
         while time.monotonic() < began + REPLACEMENTS * PERIOD_SECONDS:
             if len(nodes) == SPOT_NODES:
                 cluster.remove_node(nodes.popleft(), allow_graceful=False)

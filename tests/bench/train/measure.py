@@ -38,7 +38,8 @@ def _steps(config: dict, report=lambda metrics: None) -> dict[str, float]:
     layers = [nn.Conv2d(1, 16, 3), nn.ReLU(), nn.MaxPool2d(2), nn.Conv2d(16, 32, 3), nn.ReLU(), nn.MaxPool2d(2), nn.Flatten(), nn.Linear(800, 10)]
     model = nn.parallel.DistributedDataParallel(nn.Sequential(*layers))
     optimizer = torch.optim.SGD(model.parameters(), lr=0.001)
-    pictures, labels = torch.randn(32, 1, 28, 28), torch.randint(10, (32,))
+    pictures = torch.randn(32, 1, 28, 28)
+    labels = torch.randint(10, (32,))
     ends = []
     for step in range(config["steps"] + 1):
         optimizer.zero_grad()
@@ -62,7 +63,8 @@ def two_workers() -> None:
     else:
         from ray import train
 
-        scaling, run = train.ScalingConfig(RANKS), train.RunConfig(storage_path=".")
+        scaling = train.ScalingConfig(RANKS)
+        run = train.RunConfig(storage_path=".")
         figures = train.torch.TorchTrainer(lambda: _steps(config, train.report), scaling_config=scaling, run_config=run).fit().return_value
     record("training", "From the launch to the first step", "s", figures["launch"])
     record("training", "A CNN on two workers", "steps/s", figures["rate"])
@@ -111,7 +113,8 @@ def _on_mobula(rank: int, name: str, rounds: int) -> dict[str, list[float]]:
 
 def collectives() -> None:
     """Ranks of one node share memory. Between two nodes, allreduce and broadcast use plain TCP as gloo does. Gloo is the same in both rows."""
-    rounds, places = 2 if QUICK else 9, {"one node": "aa", "two nodes": "ab"}
+    rounds = 2 if QUICK else 9
+    places = {"one node": "aa", "two nodes": "ab"}
     if SYSTEM != "Mobula":
         figures = dict.fromkeys(places, _torchrun("_on_gloo", {"rounds": rounds}))
     else:

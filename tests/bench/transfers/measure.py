@@ -13,7 +13,8 @@ from typing import Any
 
 from sample import QUICK, SYSTEM, main, record
 
-MB, MIB = 1_000_000, 1 << 20
+MB = 1_000_000
+MIB = 1 << 20
 SHUFFLE_MB, BROADCAST_MIB = (50, 4) if QUICK else (1000, 256)
 HEAD_STORE_BYTES = 80 * MIB  # the least that Ray accepts
 
@@ -67,11 +68,13 @@ def traffic(resource: str) -> tuple[int, int]:
 
 def shuffle() -> None:
     """Sixteen tasks on four members each send a part of their output to each of sixteen other tasks."""
-    members, tasks = 4, 16
+    members = 4
+    tasks = 16
     part = SHUFFLE_MB * MB // tasks**2
     total = part * tasks**2
     with cluster_of(members, total * 2 // members) as ray:
-        split, join = ray.remote(ones), ray.remote(size_of)
+        split = ray.remote(ones)
+        join = ray.remote(size_of)
         start = time.perf_counter()
         parts = [split.options(num_returns=tasks, resources={f"member{i % members}": 1}).remote(part, tasks) for i in range(tasks)]
         sizes = ray.get([join.options(resources={f"member{i % members}": 1}).remote(*(p[i] for p in parts)) for i in range(tasks)])
@@ -86,7 +89,8 @@ def shuffle() -> None:
 
 def broadcast() -> None:
     """Eight members read one value that a ninth has computed."""
-    readers, size = 8, BROADCAST_MIB * MIB
+    readers = 8
+    size = BROADCAST_MIB * MIB
     with cluster_of(readers + 1, size * 5 // 4) as ray:
         value = ray.remote(ones).options(resources={"member0": 1}).remote(size, 1)
         ray.wait([value], fetch_local=False)

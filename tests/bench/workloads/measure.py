@@ -69,7 +69,8 @@ class RayApi:
         return self.ray.get([remote.remote(argument) for argument in arguments])
 
     def graph(self, steps: int, seconds: float) -> list[int]:
-        remote, last = self.remote[burn], []
+        remote = self.remote[burn]
+        last = []
         for _ in range(steps):
             last = [remote.remote(seconds, *last) for _ in range(WORKERS)]
         return self.ray.get(last)
@@ -223,9 +224,11 @@ def usage() -> dict[str, float]:
 
 def timed(tasks: int, work: Callable[[], Any], expected: Callable[[], Any]) -> dict[str, float]:
     """Returns the seconds that the work takes, and the figures of `usage` for one task."""
-    before, start = usage(), time.perf_counter()
+    before = usage()
+    start = time.perf_counter()
     result = work()
-    seconds, after = time.perf_counter() - start, usage()
+    seconds = time.perf_counter() - start
+    after = usage()
     if result != expected():
         raise AssertionError("a workload has returned a wrong result")
     return {"seconds": seconds, **{name: (after[name] - before[name]) / tasks for name in after}}
@@ -268,7 +271,8 @@ def smallest_efficient_task(system: System, pattern: Callable[[System, int, floa
         then = efficiency(seconds * factor)
         if (then >= 0.5) != (now >= 0.5):
             return {"seconds": seconds * factor ** ((now - 0.5) / (now - then))}
-        seconds, now = seconds * factor, then
+        seconds = seconds * factor
+        now = then
     return {"seconds": math.nan}
 
 
@@ -286,7 +290,8 @@ WORKLOADS: dict[str, Callable[[System], dict[str, float]]] = {
 
 
 def report(name: str, figures: dict[str, float]) -> None:
-    title, seconds = TITLES[name], figures["seconds"]
+    title = TITLES[name]
+    seconds = figures["seconds"]
     if name.startswith("metg"):
         record("metg", title, "µs", *([] if math.isnan(seconds) else [seconds * 1e6]))
         return

@@ -61,7 +61,8 @@ def write(name: str, content: object) -> str:
 
 def start_api_server(programs: Programs) -> None:
     """Starts etcd and the API server. All components are one administrator, and only pods are subject to RBAC."""
-    token, key = secrets.token_hex(16), STATE / "accounts.key"
+    token = secrets.token_hex(16)
+    key = STATE / "accounts.key"
     subprocess.run(["openssl", "ecparam", "-genkey", "-name", "prime256v1", "-noout", "-out", key], check=True)
     config = {
         "apiVersion": "v1",

@@ -24,7 +24,8 @@ def install() -> None:
 
 
 def _once(directory: Path, contents: list[str], create: Callable[[], None]) -> None:
-    record, wanted = directory / "installed", " ".join(contents)
+    record = directory / "installed"
+    wanted = " ".join(contents)
     if record.exists() and record.read_text() == wanted:
         return
     print(f"==> install {wanted} (once)", flush=True)

@@ -4,8 +4,11 @@ from pathlib import Path
 
 CHECKOUT = Path(__file__).resolve().parents[3]
 TOOLS = CHECKOUT / ".bin/kubernetes"
-CONDA, DEBIAN, KUBERAY = TOOLS / "conda", TOOLS / "debian", TOOLS / "operator"
-IMAGE_ARCHIVE, IMAGE = CHECKOUT / "bin/mobula-image.tar", "mobula:dev"
+CONDA = TOOLS / "conda"
+DEBIAN = TOOLS / "debian"
+KUBERAY = TOOLS / "operator"
+IMAGE_ARCHIVE = CHECKOUT / "bin/mobula-image.tar"
+IMAGE = "mobula:dev"
 # The logs of the last cluster stay here.
 LOGS = CHECKOUT / "bin/kubernetes-logs"
 
@@ -13,8 +16,10 @@ LOGS = CHECKOUT / "bin/kubernetes-logs"
 STATE = Path("/run/kubernetes")
 KUBECONFIG = STATE / "kubeconfig"
 
-NODE_NAME, NODE_IP = "mobula-test-node", "10.244.0.1"
-POD_NETWORK, SERVICE_NETWORK = "10.244.0.0/24", "10.96.0.0/16"
+NODE_NAME = "mobula-test-node"
+NODE_IP = "10.244.0.1"
+POD_NETWORK = "10.244.0.0/24"
+SERVICE_NETWORK = "10.96.0.0/16"
 
 # Nothing inside the namespaces inherits the user's variables, so it finds neither a proxy nor the user's own Kubernetes.
 ENVIRONMENT = {

@@ -105,7 +105,8 @@ def mobula_command(command: Sequence[str]) -> list[str]:
 
 def compare_output(ray: str, mobula: str) -> str:
     """Returns "same", "same lines in another order" or "different". The pids in the prefixes of workers' lines do not count."""
-    a, b = _lines(ray), _lines(mobula)
+    a = _lines(ray)
+    b = _lines(mobula)
     if a == b:
         return "same"
     return "same lines in another order" if sorted(a) == sorted(b) else "different"

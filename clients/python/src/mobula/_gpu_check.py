@@ -76,7 +76,9 @@ class Probe:
         collective.init_collective_group(size, rank, "nccl", group)
         tensor = torch.full((_ELEMENTS,), rank + 1, device="cuda")
         collective.allreduce(tensor, group)
-        lowest, highest, expected = int(tensor.min()), int(tensor.max()), size * (size + 1) // 2
+        lowest = int(tensor.min())
+        highest = int(tensor.max())
+        expected = size * (size + 1) // 2
         if not lowest == highest == expected:
             raise RuntimeError(f"the sum has values from {lowest} to {highest} instead of {expected}")
         collective.barrier(group)
@@ -93,7 +95,8 @@ def _some(names: list[str]) -> str:
 
 def _start_probes() -> dict[str, Any]:
     """Starts an actor for each free GPU, and returns the actors by the names that messages use."""
-    free, total = available_resources_per_node(), 0
+    free = available_resources_per_node()
+    total = 0
     probes: dict[str, Any] = {}
     probe: Any = mobula.remote(Probe)
     for node in mobula.nodes():
@@ -116,7 +119,9 @@ def _start_probes() -> dict[str, Any]:
 
 def _results(check: str, calls: Mapping[str, Any], seconds: float, fix: str, fix_timeout: str) -> dict[str, Any]:
     """Returns the results of calls by name. It stops at the first failure, because the other ranks may be waiting for the failed rank."""
-    deadline, pending, results = time.monotonic() + seconds, {ref: name for name, ref in calls.items()}, {}
+    deadline = time.monotonic() + seconds
+    pending = {ref: name for name, ref in calls.items()}
+    results = {}
     while pending:
         ready, _ = mobula.wait(list(pending), timeout=max(0.0, deadline - time.monotonic()))
         if not ready:

@@ -67,7 +67,8 @@ class Machine:
 
 def _used(group: str) -> int:
     """Returns the bytes that a control group uses, without the file cache."""
-    current, stat = _numbers(f"{group}/memory.current"), _fields(f"{group}/memory.stat")
+    current = _numbers(f"{group}/memory.current")
+    stat = _fields(f"{group}/memory.stat")
     prefix = "" if current else "total_"
     used = sum(current or _numbers(f"{group}/memory.usage_in_bytes"))
     return max(0, used - stat.get(f"{prefix}inactive_file", 0) - stat.get(f"{prefix}active_file", 0))

@@ -68,4 +68,6 @@ class LiveTable:
                 self._timer.cancel()
             if self._wanted is not None and self._wanted != self._drawn:
                 display(render(*self._wanted), display_id=self._id, update=self._drawn is not None)
-            self._drawn, self._due, self._timer = self._wanted, time.monotonic() + _REDRAW_S, None
+            self._drawn = self._wanted
+            self._due = time.monotonic() + _REDRAW_S
+            self._timer = None

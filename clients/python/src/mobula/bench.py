@@ -51,14 +51,16 @@ class Line:
 def measure(name: str, call: Callable[[], Any], multiplier: float = 1, *, pause_s: float = 10, warmup_s: float = 1, round_s: float = 2) -> Line:
     """Measures ``call`` as Ray's timer does. Each call counts as ``multiplier`` units of work."""
     time.sleep(pause_s)
-    calls, start = 0, time.perf_counter()
+    calls = 0
+    start = time.perf_counter()
     while time.perf_counter() - start < warmup_s:
         call()
         calls += 1
     step = calls // 10 + 1
     rates = []
     for _ in range(_ROUNDS):
-        calls, start = 0, time.perf_counter()
+        calls = 0
+        start = time.perf_counter()
         while time.perf_counter() - start < round_s:
             for _ in range(step):
                 call()
@@ -130,8 +132,11 @@ class _Kit:
         def call_round_robin(actors: Sequence[Any], n: int) -> None:
             ray.get([actors[i % len(actors)].small_value.remote() for i in range(n)])
 
-        self.small_value, self.put_100, self.put_10_arrays = small_value, put_100, put_10_arrays
-        self.many_refs, self.call_round_robin = many_refs, call_round_robin
+        self.small_value = small_value
+        self.put_100 = put_100
+        self.put_10_arrays = put_10_arrays
+        self.many_refs = many_refs
+        self.call_round_robin = call_round_robin
         self.Actor: Any = Actor
         self.AsyncActor: Any = AsyncActor
         self.Client: Any = Client

@@ -304,7 +304,8 @@ class Cluster:
 
 def _settings(arguments: Mapping[str, Any]) -> dict[str, object]:
     """Returns the node's own settings for the arguments of add_node."""
-    store, labels = arguments.get("object_store_memory"), dict(arguments.get("labels") or {})
+    store = arguments.get("object_store_memory")
+    labels = dict(arguments.get("labels") or {})
     cpus, gpus = (default if arguments.get(name) is None else arguments[name] for name, default in (("num_cpus", 1), ("num_gpus", 0)))
     settings = quantities(cpus, gpus, arguments.get("resources"), _STORE_BYTES if store is None else store, arguments.get("memory"))
     settings |= spilling(arguments.get("object_spilling_directory"), arguments.get("_system_config") or {})

@@ -399,7 +399,8 @@ class WorkerStartError(_FixedMessageError, RaySystemError):
 
     def __init__(self, *args: object) -> None:
         RayError.__init__(self, *args)
-        self.client_exc, self.traceback_str = self._default(), None
+        self.client_exc = self._default()
+        self.traceback_str = None
 
 
 class RayChannelError(RaySystemError):

@@ -88,7 +88,8 @@ def test_results_that_an_async_actor_has_gathered_arrive_while_a_later_call_bloc
             return True
 
     actor = Blocking.remote()
-    first, second = tmp_path / "first", tmp_path / "second"
+    first = tmp_path / "first"
+    second = tmp_path / "second"
     mobula.get(actor.wait.remote(tmp_path))
     refs = [actor.wait.remote(path) for path in (first, *[tmp_path] * 8, second, *[tmp_path] * 8)]
     mobula.wait(refs, timeout=0.1)  # Meanwhile the calls queue up behind the first one.

@@ -18,7 +18,9 @@ class Ledger:
     """Counts its calls. Its state has a size, and can be made one that cannot be saved."""
 
     def __init__(self, size=0):
-        self.calls, self.padding, self.broken = 0, bytes(size), False
+        self.calls = 0
+        self.padding = bytes(size)
+        self.broken = False
 
     def add(self, *, broken=False, fails=False):
         self.calls += 1
@@ -36,7 +38,8 @@ class Ledger:
         return {"calls": self.calls, "padding": self.padding}
 
     def __restore__(self, state):
-        self.calls, self.padding = state["calls"], state["padding"]
+        self.calls = state["calls"]
+        self.padding = state["padding"]
 
 
 def kill(actor):

@@ -56,7 +56,8 @@ class Cluster:
     """A node, and programs that join it."""
 
     def __init__(self, node: Node) -> None:
-        self.node, self.directory = node, node.directory
+        self.node = node
+        self.directory = node.directory
 
     def start(self, *program: str) -> subprocess.Popen[str]:
         environ = {**os.environ, "PYTHONPATH": os.pathsep.join([_SRC, os.environ.get("PYTHONPATH", "")]), "MOBULA_ADDRESS": str(self.directory)}

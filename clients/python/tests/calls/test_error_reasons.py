@@ -14,7 +14,8 @@ from mobula._gen import value_pb2 as pb
 from mobula._session.process import session
 from mobula._values import errors
 
-ACTOR, OBJECT = "ab" * 16, "cd" * 20
+ACTOR = "ab" * 16
+OBJECT = "cd" * 20
 
 
 @mobula.remote(num_cpus=0)
@@ -52,7 +53,9 @@ def no_fallback(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("node", "no_fallback")
 def test_the_node_says_which_actor_died_and_why() -> None:
-    killed, crashed, left = Victim.options(name="the first").remote(), Victim.remote(), Victim.remote()
+    killed = Victim.options(name="the first").remote()
+    crashed = Victim.remote()
+    left = Victim.remote()
     mobula.get(killed.ping.remote())
     mobula.kill(killed)
     for actor, ref, reason, words in [
@@ -130,7 +133,8 @@ def test_an_unknown_reason_leaves_the_class_to_the_kind() -> None:
 @pytest.mark.usefixtures("node")
 def test_only_an_unknown_request_is_ignored_when_an_orphan_must_give_way(monkeypatch: pytest.MonkeyPatch) -> None:
     queries = session().queries
-    ask, refusal = queries.ask, pb.ErrorValue(kind=pb.ERROR_KIND_QUEUE_FULL, message="too many queries wait")
+    ask = queries.ask
+    refusal = pb.ErrorValue(kind=pb.ERROR_KIND_QUEUE_FULL, message="too many queries wait")
 
     def refuse(query: session_pb2.Query, **options: Any) -> session_pb2.Reply:
         return session_pb2.Reply(error=refusal) if query.state.method == "ReplaceOrphan1" else ask(query, **options)

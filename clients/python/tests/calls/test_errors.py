@@ -111,7 +111,8 @@ class KeywordOnly(Exception):
 class OwnReduce(Exception):
     def __init__(self, a: int, b: int) -> None:
         super().__init__("both")
-        self.a, self.b = a, b
+        self.a = a
+        self.b = b
 
     def __reduce__(self) -> tuple[Any, ...]:
         return OwnReduce, (self.a, self.b)
@@ -310,7 +311,8 @@ def test_causes_contexts_and_notes_arrive() -> None:
 
 
 def test_a_cycle_of_causes_ends() -> None:
-    a, b = ValueError("a"), KeyError("b")
+    a = ValueError("a")
+    b = KeyError("b")
     a.__cause__, b.__cause__ = b, a
     e = sent(lambda: throw(a))
     assert isinstance(e.cause.__cause__, KeyError)

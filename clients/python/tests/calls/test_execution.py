@@ -12,7 +12,9 @@ import pytest
 
 import mobula
 
-NOT, MAY, RAN = "not executed", "may have executed", "executed and failed"
+NOT = "not executed"
+MAY = "may have executed"
+RAN = "executed and failed"
 STORE = 64 << 20
 
 
@@ -94,7 +96,8 @@ def test_a_crash_leaves_it_open() -> None:
         mobula.get(run.remote(_crash))
     assert raised.value.execution == MAY
     actor = Actor.remote()
-    first, second = actor.run.remote(_crash), actor.run.remote(int)
+    first = actor.run.remote(_crash)
+    second = actor.run.remote(int)
     with pytest.raises(mobula.exceptions.ActorDiedError) as died:
         mobula.get(first)
     assert died.value.execution == MAY
@@ -107,7 +110,8 @@ def test_a_crash_leaves_it_open() -> None:
 
 def test_what_was_cancelled_before_it_began_has_not_run() -> None:
     first = run.remote(int)
-    blocker, waits = run.remote(lambda: time.sleep(3600)), run.remote(int)
+    blocker = run.remote(lambda: time.sleep(3600))
+    waits = run.remote(int)
     mobula.get(first)
     mobula.cancel(waits)
     with pytest.raises(mobula.exceptions.TaskCancelledError) as cancelled:

@@ -42,7 +42,8 @@ def test_it_lives_as_long_as_its_error(node):
 
     ref = mobula.remote(max_calls=1)(fail).remote()
     check(ref)
-    dependent, nested = mobula.remote(lambda _: None).remote(ref), mobula.remote(catch).remote([ref])
+    dependent = mobula.remote(lambda _: None).remote(ref)
+    nested = mobula.remote(catch).remote([ref])
     mobula.wait([dependent, nested], num_returns=2)
     del ref
     check(dependent)

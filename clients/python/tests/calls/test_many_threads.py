@@ -46,7 +46,9 @@ def test_get_if_exists_while_finalizers_let_other_threads_run(node):
                 time.sleep(0.001)
                 Garbage()
 
-    done, threshold, filters = threading.Event(), gc.get_threshold(), list(warnings.filters)
+    done = threading.Event()
+    threshold = gc.get_threshold()
+    filters = list(warnings.filters)
     registry = mobula.remote(num_cpus=0)(Registry)
     gc.set_threshold(100)
     Garbage()
@@ -61,7 +63,8 @@ def test_get_if_exists_while_finalizers_let_other_threads_run(node):
 
 @pytest.mark.parametrize("code", [Registry.name, Registry])
 def test_an_unpickled_definition_is_complete_for_every_thread(code):
-    pickled, interval = _values.dumps(mobula.remote(code)), sys.getswitchinterval()
+    pickled = _values.dumps(mobula.remote(code))
+    interval = sys.getswitchinterval()
     sys.setswitchinterval(1e-6)
     try:
         for _ in range(50):
@@ -75,7 +78,9 @@ def test_a_waiter_continues_only_after_the_group_that_has_set_its_event_yields(n
     @mobula.remote(num_cpus=0, concurrency_groups={"other": 1})
     class Actor:
         def __init__(self):
-            self.event, self.waiting, self.order = asyncio.Event(), threading.Event(), []
+            self.event = asyncio.Event()
+            self.waiting = threading.Event()
+            self.order = []
 
         async def wait(self):
             asyncio.get_running_loop().call_soon(self.waiting.set)

@@ -27,13 +27,15 @@ FUNCTIONS: list[Callable[..., Any]] = [none, one, defaults, required, only, vara
 
 @pytest.mark.parametrize("function", FUNCTIONS, ids=lambda f: f.__name__)
 def test_it_refuses_exactly_what_inspect_refuses(function: Callable[..., Any]) -> None:
-    oracle, signature = inspect.signature(function), signature_of(function)
+    oracle = inspect.signature(function)
+    signature = signature_of(function)
     again = Signature.from_json(signature.to_json())
     names = ["a", "b", "c", "e", "k", "z"]
     for n in range(5):
         for size in range(4):
             for keys in itertools.combinations(names, size):
-                args, kwargs = tuple(range(n)), dict.fromkeys(keys, 0)
+                args = tuple(range(n))
+                kwargs = dict.fromkeys(keys, 0)
                 try:
                     oracle.bind(*args, **kwargs)
                     fits = True

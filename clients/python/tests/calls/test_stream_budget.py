@@ -71,11 +71,13 @@ def items_bytes() -> int:
 
 def settled() -> int:
     """Returns what the node's objects occupy when that has grown, and then not for a while."""
-    most, since = 0, time.monotonic()
+    most = 0
+    since = time.monotonic()
     while time.monotonic() - since < (1 if most > _LARGE else 60):
         now = items_bytes()
         if now > most:
-            most, since = now, time.monotonic()
+            most = now
+            since = time.monotonic()
         time.sleep(0.05)
     return most
 

@@ -79,7 +79,8 @@ def nodes_of(group):
 
 @pytest.mark.extended
 def test_a_named_group_is_one_for_all_nodes(cluster):
-    driver_node, _ = cluster.add_node(), cluster.add_node()
+    driver_node = cluster.add_node()
+    _ = cluster.add_node()
     mobula.init(driver_node.directory, namespace="kept")
     assert placement_group([{"CPU": 1}] * 3, name="all", lifetime="detached").wait(60)
     mobula.shutdown()
@@ -116,7 +117,8 @@ def test_the_name_of_an_actor_that_was_killed_from_another_node_is_free_at_once(
         def add(self):
             return "next"
 
-    looked_for, replaced = mobula.get_actor("killed"), mobula.get_actor("not_restartable")
+    looked_for = mobula.get_actor("killed")
+    replaced = mobula.get_actor("not_restartable")
     assert [add(looked_for), add(replaced)] == [12, 12]
     mobula.kill(looked_for)
     with pytest.raises(ValueError, match="killed"):

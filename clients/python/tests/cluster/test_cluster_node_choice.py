@@ -54,7 +54,8 @@ def plain(cluster: Cluster) -> ClusterNode:
 class TestMixedCluster:
     def test_plain_work_uses_the_gpu_node_only_when_the_other_is_full(self, cluster: Cluster, plain: ClusterNode) -> None:
         assert get(where.remote()) == plain.node_id
-        actors, nodes = [], []
+        actors = []
+        nodes = []
         for _ in range(3):
             actors.append(Resident.remote())
             nodes.append(get(actors[-1].node.remote()))
@@ -118,7 +119,8 @@ def test_the_first_task_of_a_function_follows_its_large_argument(empty_head: Clu
 
 @pytest.mark.extended
 def test_a_lost_bundle_moves_beside_another_one(empty_head: Cluster) -> None:
-    kept, lost = empty_head.add_node(num_cpus=2), empty_head.add_node(num_cpus=2)
+    kept = empty_head.add_node(num_cpus=2)
+    lost = empty_head.add_node(num_cpus=2)
     group = placement_group([{"CPU": 1}, {"CPU": 1}], strategy="SPREAD")
     bundles = [where.options(scheduling_strategy=PlacementGroupSchedulingStrategy(group, i)) for i in (0, 1)]
     assert sorted(get([bundle.remote() for bundle in bundles])) == sorted([kept.node_id, lost.node_id])

@@ -38,7 +38,8 @@ def define():
             return mobula.get(call_until_restart.options(resources={route[0]: 1}).remote(journal, route[1:], begun))
         first = read(0, journal.append.remote(0))
         begun.touch()
-        calls, after = [], 0
+        calls = []
+        after = 0
         for number in itertools.count(1):
             calls.append((number, (journal.append if number % 3 else journal.stream).remote(number)))
             time.sleep(0.005)

@@ -87,7 +87,8 @@ class Caller:
 
 class Scenario:
     def __init__(self, cluster, folder):
-        self.cluster, self.folder = cluster, folder
+        self.cluster = cluster
+        self.folder = folder
 
     def submit(self, method, *, via="head", next_host="other", retries=1):
         self.nodes = {

@@ -102,7 +102,8 @@ WORKER_START_SECONDS = 1.0  # A nested task needs a second worker.
 
 def waits_of_a_mix(binary: str, seed: int, head: tuple[int, ...]) -> dict[str, float]:
     """Fills a node with the backlogs of one or two jobs, and returns the waits of jobs that arrive afterwards."""
-    draw, waits = random.Random(seed), {}
+    draw = random.Random(seed)
+    waits = {}
     cpus = draw.choice([2, 4])
     with cluster_of(binary, *head, cpus) as (_, _, address), contextlib.ExitStack() as stack:
         for _ in range(draw.randint(1, 2)):
@@ -118,7 +119,8 @@ def waits_of_a_mix(binary: str, seed: int, head: tuple[int, ...]) -> dict[str, f
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_a_late_job_starts_about_as_soon_as_on_a_single_node(binary: str, seed: int) -> None:
-    single, behind_head = waits_of_a_mix(binary, seed, ()), waits_of_a_mix(binary, seed, (0,))
+    single = waits_of_a_mix(binary, seed, ())
+    behind_head = waits_of_a_mix(binary, seed, (0,))
     for kind in KINDS:
         assert behind_head[kind] <= single[kind] + 2 * TASK_SECONDS + WORKER_START_SECONDS, (single, behind_head)
 

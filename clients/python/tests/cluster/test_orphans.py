@@ -14,7 +14,8 @@ from support.nodes import logs, nodes
 
 import mobula
 
-HEAD, FAR = {"head": 1.0}, {"far": 1.0}
+HEAD = {"head": 1.0}
+FAR = {"far": 1.0}
 
 
 @pytest.fixture(scope="module")

@@ -17,7 +17,9 @@ import mobula
 from mobula.util import placement_group, placement_group_table
 from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
-NEAR, FAR, OTHER = {"near": 1.0}, {"far": 1.0}, {"other": 1.0}
+NEAR = {"near": 1.0}
+FAR = {"far": 1.0}
+OTHER = {"other": 1.0}
 
 
 @pytest.fixture(scope="module")

@@ -42,7 +42,9 @@ class Machines:
     """Starts the node of each machine with the same arguments and directory every time, and with the program that the test chooses."""
 
     def __init__(self, group):
-        self.group, self.arguments, self.nodes = group, {}, {}
+        self.group = group
+        self.arguments = {}
+        self.nodes = {}
 
     def add(self, name, *arguments):
         self.arguments[name] = (*arguments, f"--listen={loopback_host()}", f"--resource={name}=2")

@@ -18,7 +18,8 @@ class Turnstile:
     """Holds the calls that have begun, and lets them finish one by one."""
 
     def __init__(self):
-        self.held, self.changed = [], asyncio.Condition()
+        self.held = []
+        self.changed = asyncio.Condition()
 
     async def hold(self):
         release = asyncio.Event()
@@ -66,7 +67,9 @@ def test_async_actor_runs_many_at_once():
     @ray.remote
     class Barrier:
         def __init__(self, n):
-            self.n, self.here, self.all = n, 0, asyncio.Event()
+            self.n = n
+            self.here = 0
+            self.all = asyncio.Event()
 
         async def arrive(self):
             self.here += 1
@@ -394,7 +397,8 @@ def test_a_group_answers_while_another_blocks_its_loop(blocked, tmp_path):
     @ray.remote(num_cpus=0, concurrency_groups={"named": 1})
     class Actor:
         def __init__(self):
-            self.blocking, self.opened = threading.Event(), threading.Event()
+            self.blocking = threading.Event()
+            self.opened = threading.Event()
 
         async def block(self):
             self.blocking.set()
@@ -405,7 +409,8 @@ def test_a_group_answers_while_another_blocks_its_loop(blocked, tmp_path):
             self.opened.set()
 
     actor = Actor.remote()
-    named, default = {"concurrency_group": "named"}, {}
+    named = {"concurrency_group": "named"}
+    default = {}
     opening = actor.open.options(**(default if blocked == "named" else named)).remote()
     assert ray.get([actor.block.options(**(named if blocked == "named" else default)).remote(), opening], timeout=90) == [True, None]
 

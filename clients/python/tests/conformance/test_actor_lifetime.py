@@ -50,7 +50,8 @@ def released():
 def test_kill_fails_what_runs_and_what_waits():
     actor = Actor.remote()
     ray.get(actor.pid.remote())
-    running, queued = actor.sleep.remote(3600), actor.pid.remote()
+    running = actor.sleep.remote(3600)
+    queued = actor.pid.remote()
     ray.kill(actor)
     for ref in (running, queued, actor.pid.remote()):
         with pytest.raises(ActorDiedError):
@@ -86,7 +87,8 @@ def test_exit_actor_ends_after_the_call():
 
 @pytest.mark.parametrize("kind", ["threaded", "asyncio"])
 def test_exit_actor_waits_for_calls_that_run_and_begins_no_other(signal, kind, tmp_path):
-    gate, left = signal(), tmp_path / "left"
+    gate = signal()
+    left = tmp_path / "left"
 
     def leave():
         try:
@@ -113,7 +115,8 @@ def test_exit_actor_waits_for_calls_that_run_and_begins_no_other(signal, kind, t
     actor = (Threaded if kind == "threaded" else Asyncio).remote()
     running = actor.work.remote()
     eventually(lambda: ray.get(gate.waiters.remote()) == 1)
-    leaving, later = actor.leave.remote(), actor.work.remote()
+    leaving = actor.leave.remote()
+    later = actor.work.remote()
     eventually(left.exists)
     assert ray.wait([running], timeout=0.3) == ([], [running])
     ray.get(gate.send.remote())
@@ -201,7 +204,8 @@ def test_an_actor_lives_while_another_actor_holds_it():
         def ask(self):
             return ray.get(self.handle.pid.remote())
 
-    holder, actor = Holder.remote(), Actor.remote()
+    holder = Holder.remote()
+    actor = Actor.remote()
     ray.get(holder.hold.remote([actor]))
     pid = ray.get(actor.pid.remote())
     del actor

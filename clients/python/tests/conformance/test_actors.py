@@ -32,7 +32,8 @@ def test_state_stays_between_calls():
 
 
 def test_instances_are_apart():
-    a, b = Counter.remote(), Counter.remote(100)
+    a = Counter.remote()
+    b = Counter.remote(100)
     ray.get([a.add.remote(), b.add.remote()])
     assert ray.get([a.get.remote(), b.get.remote()]) == [1, 101]
 
@@ -43,7 +44,8 @@ def test_instances_run_in_processes_of_their_own():
         def pid(self):
             return os.getpid()
 
-    a, b = Actor.remote(), Actor.remote()
+    a = Actor.remote()
+    b = Actor.remote()
     assert len({*ray.get([a.pid.remote(), b.pid.remote()]), os.getpid()}) == 3
 
 

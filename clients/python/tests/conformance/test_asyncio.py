@@ -44,7 +44,8 @@ def test_wait_takes_refs(signal):
     gate = signal()
 
     async def main():
-        fast, slow = asyncio.ensure_future(sleep.remote(0, "fast")), asyncio.ensure_future(gate.wait.remote())
+        fast = asyncio.ensure_future(sleep.remote(0, "fast"))
+        slow = asyncio.ensure_future(gate.wait.remote())
         done, pending = await asyncio.wait([fast, slow], return_when=asyncio.FIRST_COMPLETED)
         assert done == {fast} and pending == {slow}
         slow.cancel()
@@ -196,7 +197,8 @@ def test_two_streams_of_an_async_actor_interleave():
                 yield i
 
     streamer = Streamer.remote()
-    a, b = streamer.stream.remote(0), streamer.stream.remote(1)
+    a = streamer.stream.remote(0)
+    b = streamer.stream.remote(1)
     assert [ray.get(r, timeout=60) for r in a] == [0, 1, 2]
     assert [ray.get(r, timeout=60) for r in b] == [0, 1, 2]
 

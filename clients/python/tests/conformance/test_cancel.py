@@ -34,7 +34,8 @@ def test_running_task_is_interrupted(sleep, tmp_path):
 
 
 def test_running_task_sees_keyboard_interrupt(tmp_path):
-    begun, seen = tmp_path / "begun", tmp_path / "seen"
+    begun = tmp_path / "begun"
+    seen = tmp_path / "seen"
 
     @ray.remote(max_retries=0)
     def work():
@@ -139,7 +140,8 @@ def test_dependents_of_a_cancelled_task_fail(sleep, tmp_path):
 
 
 def test_children_are_cancelled_too(sleep, tmp_path):
-    path, ended = tmp_path / "child", tmp_path / "ended"
+    path = tmp_path / "child"
+    ended = tmp_path / "ended"
 
     @ray.remote(num_cpus=0, max_retries=0)
     def child():
@@ -214,7 +216,9 @@ def test_running_async_method_is_cancelled():
 
 @pytest.mark.parametrize("threads", [1, 2])
 def test_running_sync_method_goes_on_and_can_look(tmp_path, threads):
-    begun, seen, ended = tmp_path / "begun", tmp_path / "seen", tmp_path / "ended"
+    begun = tmp_path / "begun"
+    seen = tmp_path / "seen"
+    ended = tmp_path / "ended"
 
     @ray.remote(num_cpus=0, max_concurrency=threads)
     class Actor:

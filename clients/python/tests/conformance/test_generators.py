@@ -160,7 +160,8 @@ def test_completed_of_a_failed_stream_is_ready_too():
 
 
 def test_wait_takes_streams():
-    slow, fast = count.remote(1, 3600), count.remote(2)
+    slow = count.remote(1, 3600)
+    fast = count.remote(2)
     ready, rest = ray.wait([slow, fast], num_returns=1, timeout=60)
     assert (ready, rest) == ([fast], [slow])
     assert ray.get(next(fast)) == 0
@@ -168,7 +169,8 @@ def test_wait_takes_streams():
 
 
 def test_wait_takes_streams_and_refs_together():
-    ref, stream = ray.put(1), count.remote(1)
+    ref = ray.put(1)
+    stream = count.remote(1)
     ready, rest = ray.wait([ref, stream], num_returns=2, timeout=60)
     assert len(ready) == 2 and not rest
 
@@ -206,7 +208,8 @@ def test_two_streams_of_one_actor_come_in_order():
                 yield i
 
     actor = Actor.remote()
-    first, second = actor.count.remote(0), actor.count.remote(10)
+    first = actor.count.remote(0)
+    second = actor.count.remote(10)
     assert [ray.get(r) for r in second] == [10, 11, 12]
     assert [ray.get(r) for r in first] == [0, 1, 2]
 

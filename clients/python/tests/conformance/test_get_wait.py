@@ -29,7 +29,8 @@ def test_get_of_an_empty_list():
 
 
 def test_get_keeps_order_and_repeats(sleep):
-    slow, fast = sleep.remote(0.2, "slow"), sleep.remote(0, "fast")
+    slow = sleep.remote(0.2, "slow")
+    fast = sleep.remote(0, "fast")
     assert ray.get([slow, fast, slow]) == ["slow", "fast", "slow"]
 
 
@@ -107,7 +108,8 @@ def test_submit_from_many_threads(sleep):
 
 
 def test_wait_splits_into_ready_and_rest(sleep):
-    fast, slow = sleep.remote(0), sleep.remote(3600)
+    fast = sleep.remote(0)
+    slow = sleep.remote(3600)
     ready, rest = ray.wait([slow, fast])
     assert (ready, rest) == ([fast], [slow])
     ray.cancel(slow, force=True)
@@ -178,7 +180,8 @@ def test_a_time_limit_by_a_signal_ends_the_wait_and_nothing_else(kind, signal):
         raise kind("the time is over")
 
     gate = signal()
-    kept, slow = ray.put("kept"), gate.wait.remote()
+    kept = ray.put("kept")
+    slow = gate.wait.remote()
     before = signals.signal(signals.SIGALRM, too_late)
     try:
         for wait in (lambda: ray.get(slow), lambda: ray.wait([slow]), lambda: ray.get([kept, slow], timeout=60)):
@@ -227,7 +230,8 @@ def test_threads_wait_for_lists_of_their_own() -> None:
         return i
 
     def take(first: int) -> int:
-        refs, total = [number.remote(first + i) for i in range(30)], 0
+        refs = [number.remote(first + i) for i in range(30)]
+        total = 0
         while refs:
             done, refs = ray.wait(refs)
             total += ray.get(done[0])

@@ -98,7 +98,8 @@ def test_arguments_are_checked_when_the_graph_runs():
 
 def test_every_execute_makes_its_own_actor():
     actor = Counter.bind(10)
-    first, second = actor.add.bind("a"), actor.add.bind("b")
+    first = actor.add.bind("a")
+    second = actor.add.bind("b")
     assert [ray.get(first.execute()) for _ in range(2)] == [(10, 1, "a")] * 2
     assert ray.get(second.execute()) == (10, 2, "b")  # the method that was bound before it ran too
     assert ray.get(pair.bind(first, second).execute()) == ((10, 1, "a"), (10, 2, "b"))
@@ -122,7 +123,9 @@ def test_methods_of_a_live_actor():
 
 def test_the_input_of_one_argument():
     with InputNode() as x:
-        whole, items, attributes = pair.bind(x, 2), pair.bind(x["a"], x["b"]), pair.bind(x.real, x.imag)
+        whole = pair.bind(x, 2)
+        items = pair.bind(x["a"], x["b"])
+        attributes = pair.bind(x.real, x.imag)
     assert ray.get(whole.execute(3)) == (3, 2)
     assert ray.get(whole.execute(ray.put(9))) == (9, 2)
     assert ray.get(items.execute({"a": 1, "b": 2})) == (1, 2)
@@ -131,7 +134,8 @@ def test_the_input_of_one_argument():
 
 def test_the_input_of_several_arguments():
     with InputNode() as x:
-        graph, whole = pair.bind(x[0], x.y), pair.bind(x)
+        graph = pair.bind(x[0], x.y)
+        whole = pair.bind(x)
     assert ray.get(graph.execute(3, y=4)) == (3, 4)
     data, _ = ray.get(whole.execute(3, y=4))
     assert (data[0], data["y"]) == (3, 4)
@@ -174,7 +178,8 @@ def test_a_compiled_graph_runs_many_times(counters):
     a, b = counters
     with InputNode() as x:
         graph = b.take.bind(a.take.bind(x), "k").experimental_compile()
-    first, second = graph.execute(6), graph.execute(7)
+    first = graph.execute(6)
+    second = graph.execute(7)
     assert isinstance(first, CompiledDAGRef)
     assert ray.get(second) == ((7,), "k") and ray.get(first) == ((6,), "k")
     assert ray.get([graph.execute(i) for i in range(3)]) == [((i,), "k") for i in range(3)]

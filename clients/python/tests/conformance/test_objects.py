@@ -65,7 +65,8 @@ def test_arrays_as_arguments_are_read_only(identity):
 
 def test_two_reads_share_memory():
     ref = ray.put(np.zeros(200_000))
-    a, b = ray.get(ref), ray.get(ref)
+    a = ray.get(ref)
+    b = ray.get(ref)
     assert a.__array_interface__["data"][0] == b.__array_interface__["data"][0]
 
 

@@ -230,7 +230,8 @@ def test_custom_resources_limit_what_runs_at_once(signal):
         ray.get(gate.wait.remote())
         return "done"
 
-    first, second = hold.remote(gate), hold.remote(gate)
+    first = hold.remote(gate)
+    second = hold.remote(gate)
     ready, _ = ray.wait([first, second], timeout=0.3)
     assert not ready
     assert ray.get(gate.waiters.remote()) <= 1

@@ -58,9 +58,11 @@ def test_refs_and_handles_pass_through_cloudpickle():
     def make():
         return cloudpickle.dumps(ray.put("from a task"))
 
-    ref, child = ray.put("value"), Child.remote()
+    ref = ray.put("value")
+    child = Child.remote()
     assert ray.get(pickle.loads(pickle.dumps(ref))) == "value"
-    data, handle = cloudpickle.dumps(ref), cloudpickle.dumps({"child": child})
+    data = cloudpickle.dumps(ref)
+    handle = cloudpickle.dumps({"child": child})
     assert copy.deepcopy([ref])[0] == ref
     del ref, child
     gc.collect()
@@ -170,7 +172,8 @@ def test_handles_in_a_cycle_do_not_hang():
         def answer(self):
             return "answer"
 
-    a, b = Node.remote(), Node.remote()
+    a = Node.remote()
+    b = Node.remote()
     ray.get([a.link.remote([b]), b.link.remote([a])])
     assert ray.get(a.ask.remote()) == "answer"
     assert ray.get(b.ask.remote()) == "answer"

@@ -17,7 +17,8 @@ def test_monte_carlo_pi_with_a_progress_actor():
     @ray.remote(num_cpus=0)
     class Progress:
         def __init__(self, total):
-            self.total, self.done = total, {}
+            self.total = total
+            self.done = {}
 
         def report(self, task, points):
             self.done[task] = points
@@ -67,7 +68,8 @@ def test_synchronous_parameter_server():
             return self.target - weights
 
     target = np.arange(1000.0)
-    server, workers = Server.remote(1000), [Worker.remote(target) for _ in range(2)]
+    server = Server.remote(1000)
+    workers = [Worker.remote(target) for _ in range(2)]
     weights = server.get.remote()
     for _ in range(30):
         weights = server.apply.remote(*[w.gradient.remote(weights) for w in workers])
@@ -115,7 +117,8 @@ def test_pending_tasks_are_limited_with_wait():
     def work(i):
         return i
 
-    pending, results = [], []
+    pending = []
+    results = []
     for i in range(60):
         if len(pending) >= 8:
             ready, pending = ray.wait(pending, num_returns=1)
@@ -282,7 +285,8 @@ def test_actors_that_fail_are_replaced():
                 os._exit(1)
             return x
 
-    actor, done = Fragile.remote(), []
+    actor = Fragile.remote()
+    done = []
     for x in range(6):
         try:
             done.append(ray.get(actor.work.remote(x)))

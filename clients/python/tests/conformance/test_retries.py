@@ -83,7 +83,8 @@ def test_user_errors_are_retried_when_asked_for(tmp_path, begin):
 
 
 def test_only_listed_errors_are_retried(tmp_path, begin):
-    first, second = str(tmp_path / "first"), str(tmp_path / "second")
+    first = str(tmp_path / "first")
+    second = str(tmp_path / "second")
 
     class Own(KeyError):
         pass

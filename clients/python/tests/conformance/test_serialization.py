@@ -59,7 +59,8 @@ class Slots:
     __slots__ = ("a", "b")
 
     def __init__(self, a, b):
-        self.a, self.b = a, b
+        self.a = a
+        self.b = b
 
     def __eq__(self, other):
         return (self.a, self.b) == (other.a, other.b)

@@ -172,7 +172,8 @@ def test_none_and_default_values_come_back():
 def test_classes_defined_in_the_program_travel_by_value():
     class Point:
         def __init__(self, x, y):
-            self.x, self.y = x, y
+            self.x = x
+            self.y = y
 
         def norm(self):
             return self.x**2 + self.y**2

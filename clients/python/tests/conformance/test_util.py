@@ -57,7 +57,8 @@ def test_pool_maps_in_order_from_the_moment_of_the_call(worker):
 
 
 def test_pool_gives_the_results_that_are_ready(worker, signal):
-    gate, pool = signal(), ActorPool([worker.remote() for _ in range(2)])
+    gate = signal()
+    pool = ActorPool([worker.remote() for _ in range(2)])
     results = pool.map_unordered(lambda a, x: a.wait.remote([x]), [gate.wait.remote(), ray.put("ready")])
     assert next(results) == "ready"
     ray.get(gate.send.remote())
@@ -93,7 +94,8 @@ def test_pool_takes_in_two_ways(worker):
 
 
 def test_pool_has_no_order_left_after_its_last_result(worker, signal):
-    gate, pool = signal(), ActorPool([worker.remote() for _ in range(2)])
+    gate = signal()
+    pool = ActorPool([worker.remote() for _ in range(2)])
     for ref in (gate.wait.remote(), ray.put("ready")):
         pool.submit(lambda a, x: a.wait.remote([x]), ref)
     assert pool.get_next_unordered() == "ready"
@@ -114,7 +116,8 @@ def test_pool_submits_when_an_actor_is_free(worker):
 
 
 def test_pool_gets_and_gives_actors(worker):
-    pool, more = ActorPool([worker.remote()]), worker.remote()
+    pool = ActorPool([worker.remote()])
+    more = worker.remote()
     pool.push(more)
     with pytest.raises(ValueError, match="Actor already belongs to current ActorPool"):
         pool.push(more)

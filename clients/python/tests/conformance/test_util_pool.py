@@ -136,7 +136,8 @@ def test_processes_need_one(cluster, count):
 
 
 def test_processes_that_are_closed_finish_their_work_and_take_no_more(cluster, tmp_path):
-    pool, path = Pool(1), str(tmp_path / "go")
+    pool = Pool(1)
+    path = str(tmp_path / "go")
     result = pool.map_async(wait_for, [path] * 3, chunksize=1)
     with pytest.raises(ValueError):
         pool.join()

@@ -164,7 +164,8 @@ class Store:
 
 
 def test_refs_of_each_language_are_arguments_of_the_other(go: Any) -> None:
-    add, three = go("Add"), double.remote(1)
+    add = go("Add")
+    three = double.remote(1)
     assert get(double.remote(add.remote(three, 1))) == 6
     assert get(go("Total").remote([three, add.remote(1, 1), mobula.put(5)])) == 9
     assert get(get(go("Echo").remote([three]))[0]) == 2

@@ -108,7 +108,8 @@ def test_types_of_a_declaration_need_no_numpy_to_be_known() -> None:
 
 def test_programs_are_found_by_package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MOBULA_GO_PROGRAM", "")
-    one, other = tmp_path / "one", tmp_path / "other"
+    one = tmp_path / "one"
+    other = tmp_path / "other"
     one.touch()
     other.touch()
     shop = stubs.Source("go", "example.com/shop", "Buy(item Item)\nItem{Name text, Kind Kind}\nKind{Id int}\nSell()\nName()")

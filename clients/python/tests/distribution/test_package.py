@@ -20,7 +20,8 @@ from mobula import _version
 PROJECT = Path(__file__).parents[2]
 # The aim is 150 ms on a machine of two cores; the suite may share it with others.
 IMPORT_S = 0.15
-IMPORT_MODULES, IMPORT_CALLS = 150, 80_000
+IMPORT_MODULES = 150
+IMPORT_CALLS = 80_000
 # With an empty Go cache, a build from source takes two CPU minutes, and other tests run beside it.
 BUILD_S = 600
 

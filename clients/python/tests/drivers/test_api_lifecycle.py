@@ -143,7 +143,8 @@ def test_ctrl_c_interrupts_a_get_and_leaves_nothing_behind(run) -> None:  # type
         lines.append(line)
         if ") pid " in line:
             break
-    node, worker = int(lines[0].split()[1]), int(lines[1].split()[-1])
+    node = int(lines[0].split()[1])
+    worker = int(lines[1].split()[-1])
     process.send_signal(signal.SIGINT)
     out, err = process.communicate(timeout=60)
     assert out == "interrupted\n"

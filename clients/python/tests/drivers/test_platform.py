@@ -58,7 +58,8 @@ def test_a_block_is_backed_although_another_thread_has_backed_a_later_block() ->
 
 @pytest.mark.usefixtures("node")
 def test_a_value_that_does_not_fit_releases_its_segment(monkeypatch: pytest.MonkeyPatch) -> None:
-    mappings, real = [], WritableSegment.back
+    mappings = []
+    real = WritableSegment.back
 
     def back(segment: WritableSegment, end: int, block: int) -> None:
         mappings.append(weakref.ref(segment.mapping))

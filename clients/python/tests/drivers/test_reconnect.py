@@ -40,7 +40,8 @@ def define() -> tuple[Any, Any]:
 
         def follow(self, caller: int, number: int) -> int:
             """Returns the number of the caller's previous call."""
-            before, self.last[caller] = self.last.get(caller, 0), number
+            before = self.last.get(caller, 0)
+            self.last[caller] = number
             return before
 
     return mobula.remote(num_cpus=0)(lambda f, *args: f(*args)), mobula.remote(num_cpus=0)(Sequence)
@@ -132,9 +133,12 @@ def test_a_driver_recovers_from_a_restart_of_its_node(
     mobula.init(address(node, remote), reconnect=True, log_to_driver=False, runtime_env={"working_dir": "app", "env_vars": {"A": "a"}})
     monkeypatch.chdir("/")
     look = mobula.remote(runtime_env={"env_vars": {"B": "b"}})(lambda: (Path("notes").read_text(), os.environ["A"], os.environ["B"]))
-    kept, own = Sequence.options(name="kept", lifetime="detached", max_restarts=-1).remote(), Sequence.options(name="own").remote()
+    kept = Sequence.options(name="kept", lifetime="detached", max_restarts=-1).remote()
+    own = Sequence.options(name="own").remote()
     get([look.remote(), kept.follow.remote(0, 1), own.follow.remote(0, 1)])
-    passed, value, runs = mobula.get_actor("kept"), mobula.put(1), tmp_path / "runs"
+    passed = mobula.get_actor("kept")
+    value = mobula.put(1)
+    runs = tmp_path / "runs"
     running = apply.remote(lambda: (runs.touch(), time.sleep(600)))
     eventually(runs.exists)
     runs.unlink()
@@ -220,7 +224,8 @@ def test_bad_lists_of_addresses_are_refused(given: Any, error: type[Exception]) 
 @contextlib.contextmanager
 def load(*requests: Callable[[int], None]) -> Iterator[None]:
     """Repeats each request on its own thread, with rising numbers, from before the block until after it. No request may fail."""
-    done, counts = threading.Event(), [0] * len(requests)
+    done = threading.Event()
+    counts = [0] * len(requests)
 
     def repeat(at: int) -> None:
         while not done.is_set():
@@ -275,7 +280,8 @@ def test_a_service_moves_during_a_drain_without_a_failed_call(group: Nodes, remo
 
 class SlowToPickle:
     def __init__(self) -> None:
-        self.begun, self.may_finish = threading.Event(), threading.Event()
+        self.begun = threading.Event()
+        self.may_finish = threading.Event()
 
     def __reduce__(self) -> tuple[Any, ...]:
         self.begun.set()
@@ -287,12 +293,14 @@ class SlowToPickle:
 @BOTH
 def test_work_that_spans_a_move_finishes(group: Nodes, remote: bool) -> None:
     head, other = pair(group, remote)
-    held, argument = mobula.put(0), SlowToPickle()
+    held = mobula.put(0)
+    argument = SlowToPickle()
     with ThreadPoolExecutor() as pool:
         drain = pool.submit(head.must, "drain", other.id, "--timeout=1m")
         await_state("draining")
         assert get(apply.remote(abs, held)) == 0  # A program that holds a ref stays.
-        nested, sleeping = mobula.put([mobula.put(3)]), apply.remote(lambda: [time.sleep(0.1) for _ in range(6000)])
+        nested = mobula.put([mobula.put(3)])
+        sleeping = apply.remote(lambda: [time.sleep(0.1) for _ in range(6000)])
         stream = mobula.remote(num_cpus=0)(lambda: (yield from range(3))).remote()
         late = pool.submit(lambda: get(apply.remote(abs, argument)))
         assert argument.begun.wait(SECONDS)
@@ -339,7 +347,8 @@ def test_stubs_work_in_the_new_session(group: Nodes) -> None:
 def test_restarts_leave_no_sessions_threads_or_descriptors(group: Nodes, remote: bool) -> None:
     node = start(group, "head", "up")
     mobula.init(address(node, remote), reconnect=True)
-    sessions, usage = [], []
+    sessions = []
+    usage = []
     for _ in range(5):
         assert len(get(apply.remote(bytes, mobula.put(bytes(1 << 20))))) == 1 << 20
         sessions.append(weakref.ref(process.session))

@@ -76,7 +76,8 @@ def install(kind: str, folder: Path, answer: int) -> Path:
 @contextlib.contextmanager
 def running(service: Path, node: Node, release: int, warnings: int = 0) -> Iterator[subprocess.Popen[str]]:
     command = [*{".py": [sys.executable], ".mjs": ["node"], "": []}[service.suffix], service]
-    env, pipe = environment(MOBULA_ADDRESS=str(node.directory), RELEASE=str(release), PYTHONHASHSEED="random"), subprocess.PIPE
+    env = environment(MOBULA_ADDRESS=str(node.directory), RELEASE=str(release), PYTHONHASHSEED="random")
+    pipe = subprocess.PIPE
     with subprocess.Popen(command, cwd=service.parent, env=env, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as process:
         try:
             yield process

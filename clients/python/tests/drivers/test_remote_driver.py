@@ -146,7 +146,8 @@ def test_large_values_pass_through_a_small_store_and_its_disk(address: str) -> N
 def test_a_copy_is_reused_while_it_has_a_view_and_a_timeout_includes_the_download(address: str) -> None:
     with mobula.init(address):
         ref = mobula.put(numpy.ones(MIB, "uint8"))
-        view, relay = mobula.get(ref), process.node._process
+        view = mobula.get(ref)
+        relay = process.node._process
         await_downloads()
         relay.send_signal(signal.SIGSTOP)
         try:

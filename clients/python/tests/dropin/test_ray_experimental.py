@@ -77,7 +77,8 @@ def test_objects_say_where_they_lie(node: None) -> None:
 
     from mobula.ray.experimental import get_object_locations
 
-    large, small = mobula.put(bytes(1_000_000)), mobula.put(1)
+    large = mobula.put(bytes(1_000_000))
+    small = mobula.put(1)
     pending = mobula.remote(lambda: time.sleep(600)).remote()
     found = get_object_locations([large, small, pending])
     mobula.cancel(pending, force=True)

@@ -12,7 +12,8 @@ print(mobula.get(mobula.remote(lambda: socket.gethostname()).remote(), timeout=6
 
 
 def test_nodes_that_listen_on_their_own_names_can_be_reached(hosts):
-    head, member = hosts.add("head"), hosts.add("member")
+    head = hosts.add("head")
+    member = hosts.add("member")
     banner = head.must("mobula up --detach --cpus 0 --listen head")
     assert "127.0.1.1" in banner and "advertises 10.77.0.1:6380" in banner
     join = banner.splitlines()[-1]
@@ -23,7 +24,8 @@ def test_nodes_that_listen_on_their_own_names_can_be_reached(hosts):
 
 @pytest.mark.parametrize("role", ["", "--control"])
 def test_a_node_that_cannot_be_reached_does_not_join(hosts, role):
-    head, member = hosts.add("head"), hosts.add("member")
+    head = hosts.add("head")
+    member = hosts.add("member")
     join = head.must("mobula up --detach --cpus 0 --listen 10.77.0.1").splitlines()[-1] + f" --detach --cpus 1 {role}"
     member.must("ip rule add ipproto tcp sport 7000 blackhole", root=True)
     for address in ("127.0.0.1:7001", "10.77.0.2:7000"):

@@ -15,7 +15,8 @@ except ConnectionRefusedError:
 
 
 def test_hosts_share_only_one_directory(hosts):
-    one, two = hosts.add("one"), hosts.add("two", environment="/home/team/venv")
+    one = hosts.add("one")
+    two = hosts.add("two", environment="/home/team/venv")
     one.must(f"touch file /tmp/file /dev/shm/file {hosts.shared}/file")
     assert two.run(f"ls file /tmp/file /dev/shm/file {one.path('file')} {hosts.shared}/file").stdout.split() == [f"{hosts.shared}/file"]
     assert two.must("hostname; whoami; python -c 'import mobula, sys; print(sys.prefix)'").split() == ["two", "team", "/home/team/venv"]
@@ -34,7 +35,8 @@ def test_only_the_disk_outlasts_a_power_cut(hosts):
 
 
 def test_a_cable_delays_and_drops_packets(hosts):
-    one, two = hosts.add("one"), hosts.add("two")
+    one = hosts.add("one")
+    two = hosts.add("two")
     two.cable.delay(0.1)
     assert float(one.must(_ROUND_TRIP)) >= 0.2
     two.cable.pull()

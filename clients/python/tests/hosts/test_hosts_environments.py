@@ -22,7 +22,8 @@ export MOBULA_ADDRESS=$(field url | sed s/http/ray/) RAY_AUTH_TOKEN=$(field toke
 
 def start(hosts, variables=""):
     """Starts a head without CPUs in a directory that only it has, and a member."""
-    head, member = hosts.add("head"), hosts.add("member", environment=VENV)
+    head = hosts.add("head")
+    member = hosts.add("member", environment=VENV)
     path = f"PATH=$PATH:{hosts.shared}"
     join = head.must(f"mkdir start; cd start; {path} mobula up --detach --listen {head.address} --cpus 0").splitlines()[-1]
     member.must(f"{path} {variables} {join} --detach --cpus 2")

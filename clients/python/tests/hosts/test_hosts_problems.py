@@ -24,7 +24,8 @@ time.sleep(600)
 
 
 def _cluster(hosts, member_setup=":"):
-    head, member = hosts.add("head"), hosts.add("member")
+    head = hosts.add("head")
+    member = hosts.add("member")
     for host in (head, member):
         host.must("mkdir /tmp/node; mount -t tmpfs -o size=64m,mode=700,uid=$(id -u team) disk /tmp/node", root=True)
     join = head.must(f"mobula up {_FLAGS} --cpus 0 --listen 10.77.0.1").splitlines()[-1]
@@ -46,7 +47,8 @@ def _await_metric(host, kind, value):
 def test_a_firewall_that_closes_later_is_reported_until_it_opens(hosts):
     head, member = _cluster(hosts)
     member.must("ip rule add ipproto tcp sport 6380 blackhole", root=True)
-    output, text = _start_driver(head), "on member at 10.77.0.2:6380"
+    output = _start_driver(head)
+    text = "on member at 10.77.0.2:6380"
     eventually(lambda: text in output())
     for command in ("list events", "status", f"explain {output().split()[0]}", "summary --all"):
         assert text in head.must(f"mobula {command} --address auto"), command
@@ -60,7 +62,8 @@ def test_a_firewall_that_closes_later_is_reported_until_it_opens(hosts):
 @pytest.mark.parametrize(("full", "other"), [("member", "head"), ("head", "member")])
 def test_a_full_disk_is_reported(hosts, full, other):
     _cluster(hosts)
-    full, other = hosts.added[full], hosts.added[other]
+    full = hosts.added[full]
+    other = hosts.added[other]
     full.must("fallocate --length $(($(df --output=avail /tmp/node | tail -n 1) - 1024))K /tmp/node/filler")
     _await_metric(full, "DISK_FULL", 1)
     output = _start_driver(other)
@@ -74,7 +77,8 @@ def test_a_full_disk_is_reported(hosts, full, other):
 def test_a_low_limit_on_open_files_is_reported(hosts):
     head, member = _cluster(hosts, "ulimit -n 64")
     _await_metric(member, "OPEN_FILES", 0)
-    output, text = _start_driver(head, actors=20), "its limit of 64 open files"
+    output = _start_driver(head, actors=20)
+    text = "its limit of 64 open files"
     eventually(lambda: text in output())
     _await_metric(member, "OPEN_FILES", 1)
     head.must("kill $(cat driver)")

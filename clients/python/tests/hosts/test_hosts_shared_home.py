@@ -9,9 +9,11 @@ _DIRECTORY = """python -c 'import mobula; print(mobula.init()["session_dir"])'""
 
 @pytest.mark.parametrize("old_data", [False, True])
 def test_each_host_has_its_own_default_node(hosts, old_data):
-    head, member = hosts.add("head"), hosts.add("member")
+    head = hosts.add("head")
+    member = hosts.add("member")
     member.must(f"hostname {'m' * 63}", root=True)  # too long for the path of a socket
-    home, cache = f"export HOME={hosts.shared};", f"{hosts.shared}/.cache/mobula"
+    home = f"export HOME={hosts.shared};"
+    cache = f"{hosts.shared}/.cache/mobula"
     if old_data:
         head.must(f"{home} mobula up --detach --dir {cache}; mobula down; rm {cache}/host")
     join = head.must(f"{home} mobula up --detach --cpus 0 --listen 10.77.0.1").splitlines()[-1]
@@ -24,11 +26,13 @@ def test_each_host_has_its_own_default_node(hosts, old_data):
 
 
 def test_down_signals_no_process_of_another_host_or_boot(hosts):
-    one, two = hosts.add("one"), hosts.add("two")
+    one = hosts.add("one")
+    two = hosts.add("two")
     node = hosts.shared / "node"
     start = f"mobula up --detach --dir {node}; rm {node}/api.sock"  # On a network file system, the socket of another host does not answer.
     bystander = f"sleep 600 >/dev/null 2>&1 & echo $! >{node}/pid"
-    down, sleeps = f"mobula down --address {node} --force --timeout 1s", f"grep -q sleeping /proc/$(cat {node}/pid)/status"
+    down = f"mobula down --address {node} --force --timeout 1s"
+    sleeps = f"grep -q sleeping /proc/$(cat {node}/pid)/status"
     one.must(start)
     two.must(bystander)
     refused = two.run(down)

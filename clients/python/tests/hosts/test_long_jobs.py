@@ -105,9 +105,11 @@ def await_attempt(cluster: Cluster, attempt: int) -> tuple[Host, Host]:
     """Waits until that attempt or a later one runs under a live owner. Returns the hosts of the owner and of the entrypoint."""
 
     def find() -> tuple[Host, Host] | None:
-        details, alive = cluster.details(), cluster.alive()
+        details = cluster.details()
+        alive = cluster.alive()
         assert not details["end_time"], details
-        owner, runner = alive.get(details["owner_node_id"]), alive.get(details["driver_node_id"])
+        owner = alive.get(details["owner_node_id"])
+        runner = alive.get(details["driver_node_id"])
         return (owner, runner) if owner and runner and details["attempt"] >= attempt else None
 
     owner, runner = wait(find, f"attempt {attempt}")
@@ -120,7 +122,9 @@ def await_takeover(cluster: Cluster, old: Host) -> None:
 
 @pytest.mark.parametrize(("seed", "flags"), [(1, ""), (2, _ON_A_MEMBER), (3, _ON_A_MEMBER)], ids=["server", "member", "member again"])
 def test_two_attempts_never_run_at_once(hosts, seed, flags):
-    cluster, chance, attempt = Cluster(hosts, members=2 if flags else 0), random.Random(seed), 1
+    cluster = Cluster(hosts, members=2 if flags else 0)
+    chance = random.Random(seed)
+    attempt = 1
     submit_locking(hosts, cluster.servers[seed % 3], f"--max-retries 9 {flags}")
     faults = [("runner", "cable"), ("runner", "power"), ("owner", "cable"), *([("owner", "power")] if flags else [])]
     chance.shuffle(faults)
@@ -161,7 +165,8 @@ def test_an_owner_that_returns_within_its_lease_leaves_the_submission_to_its_suc
     assert cluster.finish()["attempt"] == 1
 
 
-_FILES, _ROWS = 50, 20
+_FILES = 50
+_ROWS = 20
 
 # The file "allowed" says how far the pipeline may get, so that it has work left at each power cut.
 _PIPELINE = """
@@ -187,7 +192,9 @@ def test_a_pipeline_has_the_right_output_although_each_host_loses_power(hosts):
     import pyarrow as pa
     import pyarrow.parquet as pq
 
-    cluster, shared, total = Cluster(hosts, members=1), hosts.shared, _FILES * _ROWS
+    cluster = Cluster(hosts, members=1)
+    shared = hosts.shared
+    total = _FILES * _ROWS
     (shared / "in").mkdir()
     for i in range(_FILES):
         pq.write_table(pa.table({"id": range(i * _ROWS, (i + 1) * _ROWS)}), shared / "in" / f"{i:02}.parquet")
@@ -207,7 +214,8 @@ def test_a_pipeline_has_the_right_output_although_each_host_loses_power(hosts):
             wait(lambda: len(cluster.alive()) == 3, "the death of the node")
             await_attempt(cluster, 1)
     (shared / "allowed").write_text(str(total))
-    attempts, calls = cluster.finish()["attempt"], (shared / "calls").stat().st_size
+    attempts = cluster.finish()["attempt"]
+    calls = (shared / "calls").stat().st_size
     print(f"{attempts} attempts called the function {calls} times for {total} rows.")
     assert pq.read_table(shared / "out").sort_by("id").to_pylist() == [{"id": i, "square": i * i} for i in range(total)]
     assert attempts > 1 and calls < 1.5 * total

@@ -122,7 +122,8 @@ def states(host: Host) -> list[str]:
 
 @pytest.mark.parametrize(("name", "fault"), [("head", "cable"), ("head", "link"), ("member", "link"), ("head", "stall"), ("member", "stall")])
 def test_actors_survive_twenty_seconds(hosts, name, fault):
-    head, member = hosts.add("head"), hosts.add("member")
+    head = hosts.add("head")
+    member = hosts.add("member")
     member.must(up(head))
     victim = hosts.added[name]
     with driver(hosts, head, _BUSY):
@@ -139,7 +140,8 @@ def test_actors_survive_twenty_seconds(hosts, name, fault):
 
 @pytest.mark.parametrize(("fault", "limit"), [("kill", 15), ("power cut", 50)])
 def test_time_to_recover(hosts, fault, limit):
-    head, member = hosts.add("head"), hosts.add("member")
+    head = hosts.add("head")
+    member = hosts.add("member")
     join = up(head)
     member.must(join)
     with driver(hosts, head, _RESTARTING):
@@ -155,7 +157,8 @@ def test_time_to_recover(hosts, fault, limit):
 
 
 def test_a_refused_connection_does_not_restart_an_actor_that_still_runs(hosts):
-    head, member = hosts.add("head"), hosts.add("member")
+    head = hosts.add("head")
+    member = hosts.add("member")
     join = up(head, "--lease 15s")
     member.must(join)
     with driver(hosts, head, _RESTARTING):
@@ -167,7 +170,8 @@ def test_a_refused_connection_does_not_restart_an_actor_that_still_runs(hosts):
 
 
 def test_a_member_returns_after_an_outage_that_outlasts_its_lease(hosts):
-    head, member = hosts.add("head"), hosts.add("member")
+    head = hosts.add("head")
+    member = hosts.add("member")
     member.must(up(head, "--lease 5s"))
     for victim in head, member:
         victim.must("ip link set eth0 down", root=True)
@@ -178,7 +182,8 @@ def test_a_member_returns_after_an_outage_that_outlasts_its_lease(hosts):
 
 @pytest.mark.parametrize("order", ["head", "member", "head member", "member head"])
 def test_a_cluster_returns_after_a_power_cut(hosts, order):
-    head, member = hosts.add("head"), hosts.add("member")
+    head = hosts.add("head")
+    member = hosts.add("member")
     join = up(head)
     member.must(join)
     run_task_on_member(head)

@@ -56,7 +56,9 @@ class Notebook:
         deadline = time.monotonic() + SECONDS
         while not ended or until not in cell.out:
             message = self._client.get_iopub_msg(timeout=deadline - time.monotonic())
-            kind, content, owner = message["msg_type"], message["content"], message["parent_header"].get("msg_id")
+            kind = message["msg_type"]
+            content = message["content"]
+            owner = message["parent_header"].get("msg_id")
             if owner in self._cells:
                 self._note(self._cells[owner], kind, content)
             if interrupt_at and any(interrupt_at in text for text in (cell.out, *(shown for _, shown in cell.html))):
@@ -124,7 +126,8 @@ def test_cells_define_call_redefine_and_await(notebook: Notebook) -> None:
 
 
 def test_a_remote_function_keeps_its_helper_until_it_is_defined_again(notebook: Notebook) -> None:
-    define, call = "@mobula.remote\ndef uses():\n    return helper()\n", "mobula.get(uses.remote())"
+    define = "@mobula.remote\ndef uses():\n    return helper()\n"
+    call = "mobula.get(uses.remote())"
     assert notebook.run(f"helper = lambda: 0\n{define}helper = lambda: 1\n{call}").value == "1"
     assert notebook.run(f"helper = lambda: 2\n{call}").value == "1"
     assert notebook.run(define + call).value == "2"

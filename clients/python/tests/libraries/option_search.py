@@ -70,7 +70,8 @@ def options(table):
     """Returns the options that need an entry, by owner. An inherited option belongs to the public base class that has it."""
     packages = tuple(f"{package}." for package in table.packages.split())
     public = exports(table)
-    found, seen = defaultdict(list), set()
+    found = defaultdict(list)
+    seen = set()
 
     def is_own(value):
         return f"{value.__module__}.".startswith(packages)
@@ -198,7 +199,9 @@ def mentions(test, folder=TESTS):
     files = [file for file in folder.rglob("test_*.py") if f"def {test}(" in file.read_text() and test in _top_level(file)]
     if not test.startswith("test_") or not files:
         return None
-    words, seen, pending = set(), set(), [(file, test) for file in files]
+    words = set()
+    seen = set()
+    pending = [(file, test) for file in files]
     while pending:
         file, name = place = pending.pop()
         if place in seen:

@@ -21,7 +21,9 @@ class Rank:
         import torch
 
         os.environ["GLOO_SOCKET_IFNAME"] = "lo"
-        self.rank, self.torch, self.opened = rank, torch, 0
+        self.rank = rank
+        self.torch = torch
+        self.opened = 0
         self.real = torch.distributed.ProcessGroupNCCL
         torch.distributed.ProcessGroupNCCL = mock.Mock(side_effect=self.gloo, Options=self.real.Options, __name__=self.real.__name__)
         collective._nccl.DEVICE_TYPE = "cpu"
@@ -57,7 +59,8 @@ def test_every_operation_agrees_with_numpy(ranks):
         random = np.random.default_rng(1)
         for op, model in [*MODEL.items()] * 3:
             data = random.integers(-9, 9, (SIZE, SIZE, random.integers(1, 50))).astype(random.choice(["int64", "float32"]))
-            root, reduced = int(random.integers(SIZE)), model(data, axis=0)
+            root = int(random.integers(SIZE))
+            reduced = model(data, axis=0)
             collective.allreduce(tensor := torch.tensor(data[rank]), "model", op)
             assert np.array_equal(tensor.numpy(), reduced)
             collective.reduce(tensor := torch.tensor(data[rank]), root, "model", op)

@@ -19,7 +19,8 @@ Each guide names further features that only Ray has.
 
 def listing(table, kind):
     """Returns a Markdown list of the options of one kind. Functions and classes with the same options share an item."""
-    options, owners = defaultdict(set), defaultdict(list)
+    options = defaultdict(set)
+    owners = defaultdict(list)
     for owner, option, entry in rows(table):
         if isinstance(entry, kind) and not option.startswith("**"):
             options[owner].add(f"`{option}`")

@@ -17,7 +17,8 @@ each_library = pytest.mark.parametrize("library", ["data", "tune", "train", "rl"
 
 
 def entry_problems(table, folder=option_search.TESTS):
-    public, found = option_search.exports(table), option_search.options(table)
+    public = option_search.exports(table)
+    found = option_search.options(table)
     counts = Counter((owner, option) for owner, option, _ in rows(table))
     problems = [f"{owner} {option}: listed {count} times" for (owner, option), count in counts.items() if count > 1]
     for owner, option, entry in rows(table):
@@ -39,7 +40,8 @@ def entry_problems(table, folder=option_search.TESTS):
 
 
 def refusal_problems(table, request):
-    public, problems = option_search.exports(table), []
+    public = option_search.exports(table)
+    problems = []
     for owner, option, entry in rows(table):
         if not isinstance(entry, entries.Refused):
             continue

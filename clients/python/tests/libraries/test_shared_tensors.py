@@ -93,7 +93,9 @@ def test_random_views_arrive_and_change_as_with_pickle():
         torch.manual_seed(seed)
         sent = random_tensors(r)
         ref = mobula.put(sent)
-        got, second, expected = mobula.get(ref), mobula.get(ref), pickle.loads(pickle.dumps(sent))
+        got = mobula.get(ref)
+        second = mobula.get(ref)
+        expected = pickle.loads(pickle.dumps(sent))
         original = list(map(describe, expected))
         changed = r.randrange(len(sent))
         for tensors in got, expected:
@@ -121,8 +123,10 @@ def test_a_module_with_tied_weights_trains_as_after_pickle():
     model = torch.nn.Sequential(torch.nn.Linear(512, 512), torch.nn.BatchNorm1d(512), torch.nn.Linear(512, 512))
     model[2].weight = model[0].weight
     assert _values.pack(model.state_dict()).size < 1.1 * MIB
-    ref, batch = mobula.put(model), torch.rand(4, 512)
-    got, expected = mobula.get(ref), pickle.loads(pickle.dumps(model))
+    ref = mobula.put(model)
+    batch = torch.rand(4, 512)
+    got = mobula.get(ref)
+    expected = pickle.loads(pickle.dumps(model))
     assert got[2].weight is got[0].weight
     assert is_shared(got[0].weight)
     for copy in got, expected:
@@ -180,7 +184,9 @@ def test_code_that_gets_tensors_only_later_starts_with_torch():
         def get(self):
             return self.found
 
-    direct, by_ref, actor = mobula.remote(parent_has_torch), mobula.remote(parent_has_torch), mobula.remote(Actor)
+    direct = mobula.remote(parent_has_torch)
+    by_ref = mobula.remote(parent_has_torch)
+    actor = mobula.remote(Actor)
     mobula.get([direct.remote(0), by_ref.remote(0), actor.remote(0).get.remote()])
     tensor = torch.ones(2)
     assert mobula.get([direct.remote([tensor]), by_ref.remote(mobula.put(tensor)), actor.remote(tensor).get.remote()]) == [True] * 3
@@ -254,7 +260,8 @@ def test_a_busy_actor_gives_memory_back(role, tmp_path):
 def test_a_generator_may_change_the_results_that_it_has_yielded():
     @mobula.remote(num_returns=3)
     def count():
-        tensor, array = filled(0, MIB), filled(0, MIB).numpy()
+        tensor = filled(0, MIB)
+        array = filled(0, MIB).numpy()
         for _ in range(3):
             yield tensor, array
             tensor.resize_(2 * len(tensor)).fill_(int(array[0]) + 1)

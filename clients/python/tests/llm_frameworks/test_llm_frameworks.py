@@ -34,7 +34,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S + RUN_S + 300)]
 
 def install(name: str, home: Path) -> None:
     """Installs the pinned packages, with Mobula and mobula-ray from this checkout. Ray's libraries need Ray's wheel instead of mobula-ray."""
-    pins, installed = HERE / "requirements" / f"{name}.txt", home / "installed.txt"
+    pins = HERE / "requirements" / f"{name}.txt"
+    installed = home / "installed.txt"
     if not installed.exists() or installed.read_text() != pins.read_text():
         venv.create(home, clear=True, symlinks=True)
         subprocess.run(["uv", "pip", "sync", "--quiet", "--python", home / "bin/python", pins], check=True, timeout=INSTALL_S)
@@ -55,7 +56,9 @@ def environments(tmp_path_factory):
 def run(binary, environments, tmp_path):
     def run(name: str, command: str, gpus: int = 1, **variables: str) -> list[dict]:
         """Runs a shell command in the environment ``name``, and returns the events that the stand-ins recorded."""
-        home, events, log = environments / name, tmp_path / "events", tmp_path / "log"
+        home = environments / name
+        events = tmp_path / "events"
+        log = tmp_path / "log"
         install(name, home)
         env = NO_TELEMETRY | ON_THE_CPU | variables | {"COMMAND": command, "GPUS": gpus, "RUN_S": RUN_S, "EVENTS": events}
         env |= {"PATH": f"{home}/bin:{os.environ['PATH']}", "PYTHONPATH": HERE / "stand_ins", "PROGRAMS": HERE / "programs"}

@@ -19,7 +19,8 @@ ROWS = 6000
 
 def send(value: Any) -> tuple[Any, int]:
     """Returns a value as it arrives, and the bytes that were sent."""
-    file, buffers = io.BytesIO(), list[Any]()
+    file = io.BytesIO()
+    buffers = list[Any]()
     pickling._pickler_factory()(file, buffers.append).dump(value)
     return pickle.loads(file.getvalue(), buffers=buffers), file.tell() + sum(buffer.raw().nbytes for buffer in buffers)
 

@@ -104,7 +104,8 @@ def test_a_class_is_pickled_and_loaded_once(receiver, monkeypatch):
 
 @pytest.mark.parametrize("seed", range(4))
 def test_random_changes_reach_the_receiver(receiver, seed):
-    r, s = random.Random(seed), script()
+    r = random.Random(seed)
+    s = script()
     for number in range(60):
         change = r.choice(CHANGES).replace("N", str(number))
         exec(change, s)

@@ -59,14 +59,18 @@ def is_writable(column: Any) -> bool:
 @pytest.mark.parametrize("seed", range(6))
 def test_a_frame_arrives_as_it_does_through_plain_pickle(seed: int) -> None:
     r = random.Random(seed)
-    whole, cut = random_frame(r), r.randrange(2, ROWS - 2)
+    whole = random_frame(r)
+    cut = r.randrange(2, ROWS - 2)
     for frame in (whole, whole[:-1], whole[:cut], whole[cut:], whole[::2], whole[:0], pd.concat([whole[cut:], whole[:cut]])):
-        packed, buffers = _values.pack(frame), list[pickle.PickleBuffer]()
+        packed = _values.pack(frame)
+        buffers = list[pickle.PickleBuffer]()
         meta = pickle.dumps(frame, 5, buffer_callback=buffers.append)
-        got, expected = load(packed.meta, packed.buffers), load(meta, [buffer.raw() for buffer in buffers])
+        got = load(packed.meta, packed.buffers)
+        expected = load(meta, [buffer.raw() for buffer in buffers])
         assert got.dtypes.equals(expected.dtypes) and got.index.identical(expected.index)
         for name in frame:
-            ours, theirs = got[name].array, expected[name].array
+            ours = got[name].array
+            theirs = expected[name].array
             assert type(ours) is type(theirs)
             assert pa.array(got[name]).equals(pa.array(expected[name])), name
             assert frame.empty or is_writable(ours[:2]) == is_writable(theirs[:2]), name

@@ -32,7 +32,8 @@ def fill(segment: WritableSegment, size: int) -> bytes:
 
 
 def test_new_memory_is_written_with_few_page_faults() -> None:
-    segment, size = WritableSegment(1, LENGTH), (1 << 20) + PAGE
+    segment = WritableSegment(1, LENGTH)
+    size = (1 << 20) + PAGE
     memory, view = view_of(Mapping(segment.fd, LENGTH, mmap.PROT_READ), 0, LENGTH, None)
     assert segment.mapping.address % HUGE_PAGE == view.mapping.address % HUGE_PAGE == 0
     before = faults()

@@ -22,7 +22,8 @@ from mobula._values import collector
 
 @pytest.fixture
 def threshold() -> Iterator[tuple[int, ...]]:
-    before, enabled = gc.get_threshold(), gc.isenabled()
+    before = gc.get_threshold()
+    enabled = gc.isenabled()
     gc.enable()
     gc.set_threshold(123)
     yield gc.get_threshold()
@@ -73,7 +74,8 @@ def test_settings_that_user_code_makes_during_decoding_stay(threshold: tuple[int
 
 
 def test_overlapping_threads_restore_the_threshold(threshold: tuple[int, ...]) -> None:
-    inside, leave = threading.Event(), threading.Event()
+    inside = threading.Event()
+    leave = threading.Event()
     second = threading.Thread(target=collector.deferred, args=(lambda: (inside.set(), leave.wait(60)),))
     collector.deferred(lambda: (second.start(), inside.wait(60)))
     leave.set()
@@ -85,7 +87,8 @@ class Counted:
     """Becomes so many bytes when it is unpickled, and counts how often it is pickled."""
 
     def __init__(self, size: int) -> None:
-        self.size, self.pickled = size, 0
+        self.size = size
+        self.pickled = 0
 
     def __reduce__(self) -> tuple[Callable[..., Any], tuple[Any, ...]]:
         self.pickled += 1
@@ -115,7 +118,9 @@ def test_get_decodes_a_value_while_a_later_task_runs(node: None, tmp_path: Path)
 
 def test_repeated_calls_serialize_a_large_argument_once(node: None) -> None:
     sizes: Any = mobula.remote(lambda *args, **kwargs: [len(x) for x in (*args, *kwargs.values())])
-    first, second, named = Counted(200_000), Counted(300_000), Counted(400_000)
+    first = Counted(200_000)
+    second = Counted(300_000)
+    named = Counted(400_000)
     assert mobula.get(sizes.remote(first)) == [200_000]
     assert mobula.get(sizes.remote(second, "ab", mobula.put("abc"), named=named)) == [300_000, 2, 3, 400_000]
     assert (second.pickled, named.pickled) == (1, 1)
@@ -130,7 +135,8 @@ def test_repeated_calls_serialize_a_large_argument_once(node: None) -> None:
 def test_a_large_argument_is_sent_together_with_its_call(node: None, monkeypatch: pytest.MonkeyPatch) -> None:
     size: Any = mobula.remote(lambda value, extra: len(value) + extra)
     assert mobula.get(size.remote(bytes(200_000), 1)) == 200_001
-    s, callers = session(), []
+    s = session()
+    callers = []
     kick = s._kick
     monkeypatch.setattr(s, "_kick", lambda: (callers.append(sys._getframe(1).f_code.co_name), kick()))
     assert mobula.get(size.remote(bytes(300_000), 2)) == 300_002

@@ -11,7 +11,8 @@ from support.eventually import eventually
 import mobula
 from mobula.util.state import list_objects
 
-STORE, SIZE = 32 << 20, 4 << 20
+STORE = 32 << 20
+SIZE = 4 << 20
 
 
 @pytest.fixture(autouse=True)

@@ -122,7 +122,9 @@ def test_garbage_is_no_stored_value(garbage):
 @given(st.lists(st.integers(-20, 8), max_size=80))
 def test_extents_give_each_page_to_one_object_and_find_the_first_room(steps):
     pages = 24
-    extents, owner, taken = _store.Extents(pages), [0] * pages, []
+    extents = _store.Extents(pages)
+    owner = [0] * pages
+    taken = []
     for number, step in enumerate(steps, start=1):
         if step > 0:
             free = [i for i in range(pages - step + 1) if not any(owner[i : i + step])]
@@ -371,7 +373,8 @@ def test_views_outlive_the_session_and_the_segment(node, session):
 
 
 def test_a_value_that_is_not_held_is_unpinned(node, session):
-    oid, segment = b"e" * 20, Segment()
+    oid = b"e" * 20
+    segment = Segment()
     getting = Background(lambda: session.get([oid], SECONDS)[0].buffers[0][:1].tobytes())
     node.expect(_wire.GET, pb.Get)
     segment.announce(node)
@@ -397,7 +400,8 @@ def test_an_argument_that_is_kept_is_held_until_its_last_view_is_gone(node, work
     segment.announce(node)
     data = os.urandom(50_000)
     task, buffer = argument(node, worker, segment, data, 8192)
-    kept, another = buffer[100:], buffer[:7]
+    kept = buffer[100:]
+    another = buffer[:7]
     del buffer
     worker.work.done(task, [packed()], 1)
     worker.flush()

@@ -70,7 +70,8 @@ def to_wire(v: Any) -> tuple[bytes, str | None]:
 def hooks(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Install the stand-ins, and afterwards what was there before."""
     before = msgpack.HOOKS.is_ref, msgpack.HOOKS.to_wire, msgpack.HOOKS.from_wire
-    kinds, arguments = dict(_values.kinds.KINDS), list(_values.kinds.arguments)
+    kinds = dict(_values.kinds.KINDS)
+    arguments = list(_values.kinds.arguments)
     _values.ref_hooks((Ref, Handle), to_wire, lambda i, name: Ref(i) if name is None else Handle(i, name), Ref)
     yield
     msgpack.HOOKS.is_ref, msgpack.HOOKS.to_wire, msgpack.HOOKS.from_wire = before
@@ -220,7 +221,8 @@ def test_pandas_and_arrow_go_by_protocol_5() -> None:
 
 # Refs.
 
-A, B = bytes(range(20)), bytes(20)
+A = bytes(range(20))
+B = bytes(20)
 
 
 def test_refs_inside_values_are_listed_in_order_of_mention() -> None:
@@ -588,7 +590,8 @@ def test_inspect_serializability_finds_and_prints_the_culprit() -> None:
 
 def test_code_of_another_version_of_python_is_refused_and_data_passes(monkeypatch):
     monkeypatch.setattr(_values.pickling, "_PYTHON", "3.99")
-    code, data = _values.pack(lambda x: x + 1), _values.pack({"a": [1, (2, 3)]})
+    code = _values.pack(lambda x: x + 1)
+    data = _values.pack({"a": [1, (2, 3)]})
     monkeypatch.undo()
     with pytest.raises(RaySystemError, match=r"<lambda> was compiled by Python 3\.99 and cannot run in this process"):
         _values.unpack(code.format, code.meta, code.buffers, code.refs)

@@ -125,7 +125,8 @@ def test_a_paused_task_keeps_its_cpu_opens_no_port_and_can_be_cancelled() -> Non
                 found |= {c.laddr for c in process.net_connections() if c.status == psutil.CONN_LISTEN}
         return found
 
-    before, ref = ports(), pausing().remote(1)
+    before = ports()
+    ref = pausing().remote(1)
     await_paused()
     queued = mobula.remote(lambda: sys.gettrace()).remote()
     assert ref.task_id().hex() in debug("", "debug", "--list")

@@ -31,7 +31,8 @@ class Commands:
     """Runs commands against the head, to which the test's driver is connected, or against the far node."""
 
     def __init__(self, head: str, far: str) -> None:
-        self.head, self.far = head, far
+        self.head = head
+        self.far = far
 
     def run(self, *args: str, far: bool = False) -> subprocess.CompletedProcess[str]:
         command = [find_binary(), *args, "--address", self.far if far else self.head]
@@ -179,7 +180,8 @@ def test_a_blocking_native_call_shows_and_is_not_interrupted(cli: Commands, tmp_
         caught: list[int] = []
         for number in signal.SIGPROF, signal.SIGALRM, signal.SIGUSR1, signal.SIGUSR2:
             signal.signal(number, lambda number, _: caught.append(number))
-        poll, readable = library(None).poll, (ctypes.c_int * 2)(os.open(fifo, os.O_RDWR), 1)
+        poll = library(None).poll
+        readable = (ctypes.c_int * 2)(os.open(fifo, os.O_RDWR), 1)
         return poll(readable, 1, 120_000), caught, [t.name for t in threading.enumerate() if "stack" in t.name]  # any signal makes poll fail
 
     os.mkfifo(fifo := tmp_path / "fifo")
@@ -304,7 +306,8 @@ class Peer:
 
 @pytest.mark.slow
 def test_a_deadlock_between_actors_on_two_nodes_is_reported(cli: Commands) -> None:
-    near, far = Peer.remote(), Peer.options(**FAR).remote()
+    near = Peer.remote()
+    far = Peer.options(**FAR).remote()
     asked = near.ask.remote(far, near)
     job = mobula.get_runtime_context().get_job_id()
     [cycle] = eventually(lambda: cli.json("summary", job, far=True)["deadlocks"])

@@ -55,10 +55,13 @@ def test_a_replay_gets_the_arguments_of_the_failed_attempt(directory: Path) -> N
         data[:] = bytes(len(data))
         raise ValueError(found)
 
-    rng, remote, expected = random.Random(1), mobula.remote(digest), {}
+    rng = random.Random(1)
+    remote = mobula.remote(digest)
+    expected = {}
     for _ in range(task_file.FILES_MAX):
         items = [rng.random() for _ in range(rng.randrange(100))]
-        array, data = numpy.frombuffer(rng.randbytes(4 ** rng.randrange(5, 11)), "u2"), bytearray(rng.randbytes(4 ** rng.randrange(10)))
+        array = numpy.frombuffer(rng.randbytes(4 ** rng.randrange(5, 11)), "u2")
+        data = bytearray(rng.randbytes(4 ** rng.randrange(10)))
         with pytest.raises(ValueError) as direct:
             digest(copy.copy(items), array, data=copy.copy(data))
         first, second, third = (mobula.put(value) if rng.random() < 0.5 else value for value in (items, array.copy(), data))

@@ -65,7 +65,8 @@ def export_span() -> None:
     from opentelemetry.sdk.trace.export import SpanExportResult
     from opentelemetry.trace import Link, SpanContext, SpanKind
 
-    own, parent = SpanContext(0xAB, 1, is_remote=False), SpanContext(0xAB, 2, is_remote=True)
+    own = SpanContext(0xAB, 1, is_remote=False)
+    parent = SpanContext(0xAB, 2, is_remote=True)
     span = ReadableSpan("run f", own, parent, links=[Link(parent)], kind=SpanKind.SERVER, start_time=1, end_time=1 << 60)
     exporter = tracing._exporter()
     try:

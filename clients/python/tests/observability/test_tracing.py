@@ -23,7 +23,9 @@ from mobula._calls import tracing as _tracing
 pytest.importorskip("opentelemetry.sdk.trace")
 pytest.importorskip("opentelemetry.exporter.otlp.proto.http")
 
-CLIENT, SERVER = 3, 2  # kinds of spans in OTLP
+# kinds of spans in OTLP
+CLIENT = 3
+SERVER = 2
 
 
 class Collector:
@@ -219,7 +221,8 @@ def test_a_trace_goes_from_the_call_through_the_node_to_the_run(traced: tuple[Co
         assert not submit.events and not ran.events
         assert collector.resource(ran)["mobula.role"] == "worker"
         assert collector.resource(ran)["service.name"] == "mobula"
-    outer_run, inner_submit = collector.named("run __main__.outer")[0], collector.named("submit __main__.inner")[0]
+    outer_run = collector.named("run __main__.outer")[0]
+    inner_submit = collector.named("submit __main__.inner")[0]
     assert inner_submit.parent_span_id == outer_run.span_id
     assert inner_submit.trace_id == outer_run.trace_id
     assert collector.resource(inner_submit)["mobula.role"] == "worker"
@@ -228,7 +231,8 @@ def test_a_trace_goes_from_the_call_through_the_node_to_the_run(traced: tuple[Co
 
 def test_actors_and_failures_have_spans_too(traced: tuple[Collector, Path]) -> None:
     collector, _ = traced
-    (creation,), (call,) = collector.named("run __main__.Counter"), collector.named("run __main__.Counter.add")
+    (creation,) = collector.named("run __main__.Counter")
+    (call,) = collector.named("run __main__.Counter.add")
     assert attributes(creation)["mobula.actor.id"] == attributes(call)["mobula.actor.id"]
     assert creation.trace_id != call.trace_id
     doubles = collector.named("run __main__.Async.double", 3)

@@ -104,9 +104,11 @@ def actor_program(r, folder):
     limits = {"": r.randint(2, 3), **groups}
     options = {"concurrency_groups": groups} if groups else {}
     actor = ray.remote(num_cpus=0, max_concurrency=limits[""], **options)(Async if is_async else Threaded).remote()
-    pid, released = ray.get(actor.pid.remote()), folder / "released"
+    pid = ray.get(actor.pid.remote())
+    released = folder / "released"
     seen = [f"async={is_async} limits={limits}"]
-    free, held = r.choice(list(limits)), []
+    free = r.choice(list(limits))
+    held = []
     for group, limit in limits.items():
         count = r.randint(0, limit - (group == free))
         for number in range(count):
@@ -185,7 +187,8 @@ def read_on_a_thread(stream):
 
 def stream_program(r, folder, producers):
     """Reads a generator whose attempts yield different numbers of items, and may raise."""
-    retries, retried = r.randrange(3), r.choice([False, True, True, [KeyError]])
+    retries = r.randrange(3)
+    retried = r.choice([False, True, True, [KeyError]])
     counts = sorted(r.randrange(5) for _ in range(retries + 1))  # which items of a longer, earlier attempt arrive depends on timing
     plan = [(count, r.choice([None, KeyError, KeyError, ValueError])) for count in counts]
     kind = r.choice(["task", "dynamic", "actor", "async actor"])

@@ -60,8 +60,10 @@ def main(first, count):
     failed = False
     for seed in range(first, first + count):
         r = random.Random(seed)
-        source, cpus = source_of(r), r.choice([1, 2, 2])
-        found, expected = stable(in_workers(source, cpus)), stable(in_interpreters(source, cpus))
+        source = source_of(r)
+        cpus = r.choice([1, 2, 2])
+        found = stable(in_workers(source, cpus))
+        expected = stable(in_interpreters(source, cpus))
         if found != expected:
             failed = True
             print(f"seed {seed} with {cpus} CPUs has observed {found} instead of {expected}:\n{source}", file=sys.stderr)

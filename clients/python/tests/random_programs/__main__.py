@@ -59,7 +59,8 @@ def main() -> int:
 
 def _run(seeds: range, network: Loopback | None, without: list[str], patience: float) -> int:
     """Runs the seeds on one cluster, which has separate hosts if there is no network. After a failure it keeps the logs, and starts again."""
-    remaining, status = list(seeds), 0
+    remaining = list(seeds)
+    status = 0
     while remaining:
         directory = Path(tempfile.mkdtemp(prefix="mobula-random-", dir="/tmp"))
         os.environ |= {"XDG_STATE_HOME": str(directory), "MOBULA_LEASE": "5s", **VARIABLES}
@@ -67,7 +68,8 @@ def _run(seeds: range, network: Loopback | None, without: list[str], patience: f
         cluster = Cluster(directory, network, binaries) if network else HostCluster(directory, binaries)
         try:
             while remaining:
-                seed, start = remaining.pop(0), time.monotonic()
+                seed = remaining.pop(0)
+                start = time.monotonic()
                 steps = generate(seed, without, FAULTS if network else HOST_FAULTS)
                 outcomes = run_round(cluster, f"seed {seed}", steps, last=len(remaining) % _ROUNDS_PER_JOB == 0, patience=patience)
                 print(f"seed {seed} passed in {time.monotonic() - start:.1f} s: {dict(outcomes)}", flush=True)

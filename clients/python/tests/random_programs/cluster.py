@@ -26,7 +26,9 @@ class Node(nodes.Node):
 
     def __init__(self, slot: str, binary: str, directory: Path, *arguments: str, prefix: list[str]) -> None:
         super().__init__(binary, directory, *arguments, prefix=prefix)
-        self.slot, self.prefix, self._rejoins = slot, prefix, 0
+        self.slot = slot
+        self.prefix = prefix
+        self._rejoins = 0
         self.first_descriptors, self.first_resident_bytes = len(self.descriptors()), self.resident_bytes()
 
     @property
@@ -69,7 +71,9 @@ class Cluster:
 
     def __init__(self, directory: Path, network: Loopback, binaries: Mapping[str, str], driver: DriverProcess | None = None) -> None:
         self.driver = driver or Driver()
-        self.directory, self.network, self.binaries = directory, network, dict(binaries)
+        self.directory = directory
+        self.network = network
+        self.binaries = dict(binaries)
         self.nodes: dict[str, Node] = {}
         self.started: list[Node] = []
         self._numbers = itertools.count()

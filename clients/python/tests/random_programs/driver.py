@@ -33,7 +33,8 @@ class Driver:
 
     def begin(self, node: Path, steps: list[Step], directory: Path, patience: float) -> None:
         """Begins a program whose tasks share a directory. A step that takes more than ``patience`` seconds raises Hang."""
-        self._run, self._patience = RemoteRun(steps, directory, (directory / NODE_LOST).exists), patience
+        self._run = RemoteRun(steps, directory, (directory / NODE_LOST).exists)
+        self._patience = patience
         if not mobula.is_initialized():
             mobula.init(address=str(node), namespace="random", log_to_driver=False)
 

@@ -27,7 +27,9 @@ LONG_S = 8.0
 
 _LENGTH = 60
 _SIZES = (SMALL, 3_000, 150_000, 150_000, 700_000, 1_500_000)
-_ACTORS_MAX, _STREAMS_MAX, _GROUPS_MAX = 4, 3, 2
+_ACTORS_MAX = 4
+_STREAMS_MAX = 3
+_GROUPS_MAX = 2
 
 
 def generate(seed: int, without: Collection[str] = (), faults: dict[str, int] = FAULTS) -> list[Step]:
@@ -39,7 +41,9 @@ class _Generator:
     """Has a method for each operation. The method adds a step if the variables that the step needs exist."""
 
     def __init__(self, seed: int, without: Collection[str], faults: dict[str, int]) -> None:
-        self.random, self.without, self.faults = random.Random(seed), without, faults
+        self.random = random.Random(seed)
+        self.without = without
+        self.faults = faults
         self.steps: list[Step] = []
         self.rules: dict[str, frozenset[Rule]] = {}
         self.values: list[str] = []
@@ -151,7 +155,8 @@ class _Generator:
         target = self.random.choice(actors) if actors and not ahead and self.chance(0.6) else ""
         if ahead and self.chance(0.3):
             target = self.define("actor", "a", where=self.slot()).outputs[0]
-        count, where = self.random.randint(2, 6), "" if target else self.slot()
+        count = self.random.randint(2, 6)
+        where = "" if target else self.slot()
         step = self.define(
             "stream", "s", target=target, inputs=self.inputs(certain=True), where=where, seconds=self.seconds() / 3, count=count, ahead=ahead
         )
@@ -160,7 +165,8 @@ class _Generator:
     def read(self) -> None:
         if not self.streams:
             return
-        name, count = self.random.choice(list(self.streams)), self.random.randint(1, 4)
+        name = self.random.choice(list(self.streams))
+        count = self.random.randint(1, 4)
         unread = self.streams.pop(name)
         self.values += self.add(Step("read", tuple(f"{name}.{i}" for i in unread[:count]), name, flag="" if unread[count:] else "last")).outputs
         if unread[count:]:

@@ -34,7 +34,8 @@ class RemoteRun:
     def __init__(self, steps: list[Step], directory: Path, node_lost: Callable[[], bool]) -> None:
         self.outcomes = Counter[str]()
         self.awaited = ""
-        self._directory, self._node_lost = directory, node_lost
+        self._directory = directory
+        self._node_lost = node_lost
         self._expected = sequential.evaluate(steps)
         self._rules: dict[str, frozenset[guarantees.Rule]] = {}
         self._variables: dict[str, Any] = {}

@@ -37,7 +37,8 @@ def run_round(
     """
     directory = Path(tempfile.mkdtemp(prefix="round-", dir=cluster.directory))
     directory.chmod(0o777)  # On separate hosts, the tasks belong to another user.
-    driver, faults = cluster.driver, (HostFaults if isinstance(cluster, HostCluster) else Faults)(cluster, directory)
+    driver = cluster.driver
+    faults = (HostFaults if isinstance(cluster, HostCluster) else Faults)(cluster, directory)
     doing = "init"
     try:
         driver.begin(cluster.nodes[HOME].directory, steps, directory, patience)

@@ -20,7 +20,8 @@ def evaluate(steps: list[Step]) -> dict[str, Any]:
 
 
 def _results(step: Step, target: Any, inputs: list[bytes]) -> list[Any]:
-    key, size = step.key, step.size
+    key = step.key
+    size = step.size
     match step.op:
         case "put" | "task" | "crash":
             return [work.combine(key, size, *inputs)]

@@ -81,7 +81,9 @@ def work(head):
         raise ValueError("as intended")
 
     mobula.init(str(head.directory), log_to_driver=False)
-    greeter, failed, group = Greeter.options(name="greeter").remote(), fail.remote(), placement_group([{"CPU": 0.1}])
+    greeter = Greeter.options(name="greeter").remote()
+    failed = fail.remote()
+    group = placement_group([{"CPU": 0.1}])
     never = fail.options(resources={"missing": 1}).remote()
     mobula.get([greeter.greet.remote(), group.ready()])
     mobula.wait([failed])

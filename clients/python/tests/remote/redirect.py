@@ -151,7 +151,8 @@ def install() -> None:
     """Changes ``init`` and ``Cluster`` in this process, once."""
     from mobula import cluster_utils
 
-    open_session, make_remote_hello = init._open, hello.make_remote_hello
+    open_session = init._open
+    make_remote_hello = hello.make_remote_hello
 
     def with_import_path(*arguments: Any) -> Any:
         message = make_remote_hello(*arguments)
@@ -170,7 +171,9 @@ def install() -> None:
         _record("session")
         return context
 
-    init._open, hello.make_remote_hello, cluster_utils.start_node = open_remotely, with_import_path, start_node
+    init._open = open_remotely
+    hello.make_remote_hello = with_import_path
+    cluster_utils.start_node = start_node
 
 
 def _cut(lifeline: socket.socket) -> None:

@@ -101,7 +101,8 @@ def run_python(rows: list[Scenario]) -> dict[str, str]:
 
 def run_go(rows: list[Scenario]) -> dict[str, str]:
     """Returns the outcomes of the tests that pass, by their names."""
-    names, packages = "|".join(row.name for row in rows), sorted({f"./{row.place}" for row in rows})
+    names = "|".join(row.name for row in rows)
+    packages = sorted({f"./{row.place}" for row in rows})
     command = ["go", "test", "-json", "-count=1", "-p=1", "-vet=off", f"-run=^({names})$", *packages]
     done = subprocess.run(command, cwd=ROOT, env=os.environ | {"MOBULA_TEST_LONG": "1"}, stdout=subprocess.PIPE, text=True)
     events = [json.loads(line) for line in done.stdout.splitlines()]
@@ -112,7 +113,8 @@ def run_go(rows: list[Scenario]) -> dict[str, str]:
 
 def page(rows: list[Scenario], outcomes: dict[str, str]) -> str:
     """Returns the text of the page."""
-    tables, counts = "", Counter[str]()
+    tables = ""
+    counts = Counter[str]()
     for letter, (title, _) in GROUPS.items():
         tables += f"\n## {title}\n\n| | Scenario | Result | Test |\n|---|---|---|---|\n"
         for row in (row for row in rows if row.id[0] == letter):

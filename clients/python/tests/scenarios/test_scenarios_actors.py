@@ -54,7 +54,8 @@ def test_a07_restart_without_a_call(one: Site, runs: RunLog) -> None:
 
 def test_a08_a_caller_restarts(one: Site) -> None:
     """An actor accepts calls from the next incarnation of another actor."""
-    callee, caller = Counter.remote(), Counter.options(**RESTARTABLE).remote()
+    callee = Counter.remote()
+    caller = Counter.options(**RESTARTABLE).remote()
     for count in (1, 2, 3):
         assert get(caller.call.remote(lambda: get(callee.add.remote()))) == count
         kill(get(caller.pid.remote()))
@@ -122,7 +123,8 @@ def test_a14_only_unfinished_calls_are_repeated(one: Site, runs: RunLog, gate: R
 
 def test_a15_callbacks_may_call_the_dying(one: Site, gate: RunLog) -> None:
     """Callbacks that call an actor while it dies do not deadlock."""
-    counter, later = Counter.remote(), []
+    counter = Counter.remote()
+    later = []
     pid = get(counter.pid.remote())
     for _ in range(50):
         counter.call.remote(gate.wait).future().add_done_callback(lambda _: later.append(counter.add.remote()))
@@ -156,7 +158,8 @@ def test_a17_an_actor_is_restarted_to_reconstruct_its_results(two: Site) -> None
 
 def test_a18_orderly_ends_are_silent(one: Site, capfd: pytest.CaptureFixture[str]) -> None:
     """The driver sees no error when an actor is dropped or is asked to exit."""
-    dropped, asked = Counter.remote(), Counter.remote()
+    dropped = Counter.remote()
+    asked = Counter.remote()
     pids = get([dropped.pid.remote(), asked.pid.remote()])
     asked.__ray_terminate__.remote()
     del dropped

@@ -132,7 +132,8 @@ def test_g11_a_lookup_does_not_hang(served: Site) -> None:
 
 def test_g13_nodes_end_with_their_cluster(two: Site) -> None:
     """If the head comes back without its state, a member stops and leaves no process behind."""
-    counter, head = Counter.options(**FAR).remote(), two.nodes[0]
+    counter = Counter.options(**FAR).remote()
+    head = two.nodes[0]
     pid = get(counter.pid.remote())
     with two.down():
         shutil.rmtree(head.directory)

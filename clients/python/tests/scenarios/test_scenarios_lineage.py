@@ -53,7 +53,8 @@ def test_r03_losses_use_retries(two: Site, runs: RunLog) -> None:
 
 def test_r04_puts_have_no_lineage(two: Site, runs: RunLog) -> None:
     """A result is reconstructed from a value that was put. A value that was put on the lost node is lost."""
-    result, put = make.options(**FAR).remote(runs, mobula.put(large(4))), get(call.options(**FAR).remote(lambda: mobula.put(large())))
+    result = make.options(**FAR).remote(runs, mobula.put(large(4)))
+    put = get(call.options(**FAR).remote(lambda: mobula.put(large())))
     lose(two, result)
     assert get(result) == large(5)
     with pytest.raises(exceptions.ObjectLostError):
@@ -125,7 +126,8 @@ def test_r11_the_reconstructed_result_differs(two: Site, runs: RunLog) -> None:
 
 def test_r12_a_slow_reconstruction(two: Site, runs: RunLog, gate: RunLog) -> None:
     """A reconstruction that is still running when the node is declared dead is not started again."""
-    ref, lost = call.options(**FAR).remote(lambda: (runs.add() == 1 or gate.wait()) and large()), two.far
+    ref = call.options(**FAR).remote(lambda: (runs.add() == 1 or gate.wait()) and large())
+    lost = two.far
     lose(two, ref)
     readers = [call.remote(len, ref) for _ in range(5)]
     eventually(lambda: state.get_node(lost.id).state == "DEAD")

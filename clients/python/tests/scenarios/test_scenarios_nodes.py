@@ -124,7 +124,8 @@ def test_p03_slow_placing(site: Site) -> None:
 @pytest.fixture
 def faulty(site: Site) -> Iterator[Site]:
     """Two members whose first calls of each kind to the control plane are lost, lose their reply and come twice; so do many later ones."""
-    methods, kinds = ("ApplyCommands", "GetRecords", "FindRoom", "PlaceBundles", "WatchEffects"), ("lose-request", "lose-reply", "duplicate")
+    methods = ("ApplyCommands", "GetRecords", "FindRoom", "PlaceBundles", "WatchEffects")
+    kinds = ("lose-request", "lose-reply", "duplicate")
     head = site.start("--cpus=0", *(f"--fault={method}:{kind},{often}" for method in methods for kind in kinds for often in ("times=1", "rate=0.2")))
     site.start("--cpus=2").init()
     site.start_far("--fault=Drain:duplicate")

@@ -29,7 +29,8 @@ def press() -> None:
 
 def test_o03_pressure_evicts_nothing_that_is_held(one: Site, runs: RunLog, gate: RunLog) -> None:
     """A full store loses neither a referenced object nor the argument of a waiting task."""
-    held, waiting = mobula.put(large(1)), call.remote(lambda value, _: value[0], mobula.put(large(2)), hold.remote(runs, gate))
+    held = mobula.put(large(1))
+    waiting = call.remote(lambda value, _: value[0], mobula.put(large(2)), hold.remote(runs, gate))
     press()
     gate.add()
     assert get([held, waiting]) == [large(1), 2]
@@ -112,7 +113,9 @@ def test_o12_the_middleman_dies(two: Site) -> None:
 def test_o13_stores_become_empty(two: Site) -> None:
     """The store is empty when all holders are gone, whether a ref was dropped, an actor was killed or a node died."""
     head = two.nodes[0]
-    ref, near, far = mobula.put(large()), Counter.remote([mobula.put(large())]), Counter.options(**FAR).remote([mobula.put(large())])
+    ref = mobula.put(large())
+    near = Counter.remote([mobula.put(large())])
+    far = Counter.options(**FAR).remote([mobula.put(large())])
     get([near.pid.remote(), far.pid.remote()])
     assert head.stored() == 3
     del ref
@@ -207,7 +210,8 @@ def test_m09_no_thrashing(one: Site) -> None:
 def test_m12_a_full_disk_is_an_error(site: Site) -> None:
     """If the store and the disk are full, puts, results and arguments fail. The actor survives, and they work again when there is room."""
     site.start("--spill-bytes=1MiB").init()
-    counter, size = Counter.remote(), STORE_BYTES * 2 // 3
+    counter = Counter.remote()
+    size = STORE_BYTES * 2 // 3
     kept = mobula.put(bytes(size))
     writers = (lambda: mobula.put(bytes(size)), lambda: counter.call.remote(bytes, size), lambda: call.remote(len, bytes(size)))
     for write in writers:

@@ -140,7 +140,9 @@ def test_c01_cancellation_goes_down_a_chain(one: Site, runs: RunLog, gate: RunLo
 def test_c02_cancellation_with_one_cpu(site: Site, runs: RunLog, gate: RunLog) -> None:
     """With one CPU, a running task and a queued task are cancelled, and the next queued task runs."""
     site.start("--cpus=1").init()
-    running, queued, other = hold.remote(runs, gate), hold.remote(runs, gate), call.remote(abs, -1)
+    running = hold.remote(runs, gate)
+    queued = hold.remote(runs, gate)
+    other = call.remote(abs, -1)
     runs.wait()
     for ref in (queued, running):
         mobula.cancel(ref)
@@ -181,7 +183,8 @@ def test_e01_crashes_say_how(one: Site) -> None:
 
     An exit with a status is listed as `USER_ERROR`.
     """
-    killed, exits = Counter.remote(), Counter.remote()
+    killed = Counter.remote()
+    exits = Counter.remote()
     pids = get([killed.pid.remote(), exits.pid.remote()])
     kill(pids[0])
     finish(exits.call.remote(os._exit, 4))
@@ -191,7 +194,9 @@ def test_e01_crashes_say_how(one: Site) -> None:
 
 def test_e02_intended_ends_say_which(one: Site) -> None:
     """An actor that exits, an actor that is killed and an actor that loses its last handle each have a different cause of death."""
-    exits, killed, dropped = Counter.remote(), Counter.remote(), Counter.remote()
+    exits = Counter.remote()
+    killed = Counter.remote()
+    dropped = Counter.remote()
     get([exits.pid.remote(), killed.pid.remote(), dropped.pid.remote()])
     finish(exits.__ray_terminate__.remote())
     mobula.kill(killed)
@@ -217,7 +222,8 @@ def test_e04_times_are_set_once(two: Site) -> None:
     """Workers and nodes keep their start time, and get an end time when they exit."""
     actor = Counter.remote()
     pid = get(actor.pid.remote())
-    worker, node = next(w for w in state.list_workers() if w.pid == pid), state.get_node(two.far.id)
+    worker = next(w for w in state.list_workers() if w.pid == pid)
+    node = state.get_node(two.far.id)
     assert not worker.end_time_ms and not node.end_time_ms
     kill(pid)
     two.far.stop()

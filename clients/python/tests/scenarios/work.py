@@ -70,7 +70,8 @@ def hold(runs: RunLog, gate: RunLog, value: Any = None) -> Any:
 @mobula.remote(num_cpus=0)
 class Counter:
     def __init__(self, kept: Any = None, starts: RunLog | None = None) -> None:
-        self.count, self.kept = 0, kept
+        self.count = 0
+        self.kept = kept
         if starts is not None:
             starts.add()
 

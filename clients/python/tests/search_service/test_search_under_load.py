@@ -74,11 +74,13 @@ def service(**variables):
 @contextlib.contextmanager
 def load(url, expected):
     """Yields the list to which the clients append their requests. An answer that differs from the expected one fails the test."""
-    requests, stop = [], threading.Event()
+    requests = []
+    stop = threading.Event()
 
     def client():
         for query in itertools.takewhile(lambda _: not stop.wait(PAUSE_SECONDS), itertools.cycle(QUERIES)):
-            start, failure = time.monotonic(), None
+            start = time.monotonic()
+            failure = None
             try:
                 assert search(url, query) == expected[query]
             except urllib.error.HTTPError as error:
@@ -126,7 +128,8 @@ def usage(process, servers):
 def test_the_service_answers_while_each_node_is_drained_killed_and_restarted(binary):
     secret = secrets.token_hex(32)
     schedule = list(itertools.product(EVENTS, range(3))) * max(1, round(SECONDS / 300))
-    by_event, usages = collections.defaultdict(list), []
+    by_event = collections.defaultdict(list)
+    usages = []
     with nodes(binary) as group:
         servers, addresses = start_servers(group, secret)
         with service(MOBULA_ADDRESS=addresses, RAY_AUTH_TOKEN=secret) as (process, url):
@@ -134,7 +137,8 @@ def test_the_service_answers_while_each_node_is_drained_killed_and_restarted(bin
             assert expected["using graphics cards"][0][0]["file"] == "accelerators.md"
             with load(url, expected) as requests:
                 wait_for_success(requests)
-                began, counted = time.monotonic(), 0
+                began = time.monotonic()
+                counted = 0
                 for number, (event, i) in enumerate(schedule, 1):
                     apply(event, servers[i], servers[i - 1], requests)
                     time.sleep(max(0, began + SECONDS * number / len(schedule) - time.monotonic()))  # The events are evenly spaced.

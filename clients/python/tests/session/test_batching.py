@@ -35,7 +35,8 @@ def test_a_get_of_the_last_calls_pauses_again_after_each_read(monkeypatch: pytes
     node = FakeNode()
     s: Any = node.open()
     ids = [s.submit(1, packed()) + INDEX_0 for _ in range(50)]
-    sequences, ahead = iter(range(1, 51)), []
+    sequences = iter(range(1, 51))
+    ahead = []
     monkeypatch.setattr(session, "pause_for", lambda expected, _: (ahead.append(expected), 0.001)[1])
     monkeypatch.setattr(s._batching, "pause", lambda *_: node.result(next(sequences), encoded()))  # one result arrives in each pause
     try:
@@ -53,7 +54,9 @@ class Paused:
         self.node = FakeNode()
         self.session: Any = self.node.open()
         self.ids = [self.session.submit(1, packed()) + INDEX_0 for _ in range(3)]
-        pauses, pausing, pause = iter([3600.0]), threading.Event(), self.session._batching.pause
+        pauses = iter([3600.0])
+        pausing = threading.Event()
+        pause = self.session._batching.pause
         monkeypatch.setattr(session, "pause_for", lambda *_: next(pauses, 0.0))
         monkeypatch.setattr(self.session._batching, "pause", lambda *args: (pausing.set(), pause(*args)))
         self.get = Background(lambda: self.session.get(self.ids[:2]))

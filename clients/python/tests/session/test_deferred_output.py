@@ -153,7 +153,9 @@ def test_deferred_frames_are_written_when_a_full_socket_has_room_again(fake: tup
 def test_deferred_frames_are_written_after_an_interrupted_flush(fake: tuple[FakeNode, Any]) -> None:
     node, session = fake
     node.client.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)  # The write in C then leaves a rest to Python.
-    payload, number, where = random.Random(0).randbytes(60_000), 0, ""
+    payload = random.Random(0).randbytes(60_000)
+    number = 0
+    where = ""
     while where is not None:
         eventually(lambda: not session._armed)
         defer(session, payload, 3600)
@@ -168,7 +170,9 @@ def test_deferred_frames_are_written_after_an_interrupted_flush(fake: tuple[Fake
 def test_frames_keep_their_order_however_they_are_written(fake: tuple[FakeNode, Any], seed: int) -> None:
     node, session = fake
     node.client.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 8192)
-    threads, count, appended = 1 + seed % 2 * 2, 1000, []
+    threads = 1 + seed % 2 * 2
+    count = 1000
+    appended = []
 
     def write(draw: random.Random) -> None:
         for _ in range(count):

@@ -54,11 +54,19 @@ def make_pipe(module: ModuleType, sock: socket.socket | None = None, data: bytes
 
     class Conn(module.Pipe):  # type: ignore[name-defined, misc]
         def __init__(self) -> None:
-            self.sock, self._fd = sock, -1 if sock is None else sock.fileno()
-            self.data, self.at, self.out, self.out_bytes = data, at, [], 0
-            self._lock, self._write_lock, self.wait_ms = Lock(), Lock(), -1
+            self.sock = sock
+            self._fd = -1 if sock is None else sock.fileno()
+            self.data = data
+            self.at = at
+            self.out = []
+            self.out_bytes = 0
+            self._lock = Lock()
+            self._write_lock = Lock()
+            self.wait_ms = -1
             self._tail = b"busy" if sock is None else None
-            self._sent, self._files_out, self._got = [], [], []
+            self._sent = []
+            self._files_out = []
+            self._got = []
             self._buffer = bytearray(1000)
             self._buffers = (self._buffer,)
 
@@ -71,7 +79,9 @@ def make_session(module: ModuleType, data: bytes = b"", at: int = 0) -> Any:
     class Session(module.Core):  # type: ignore[name-defined, misc]
         def __init__(self) -> None:
             super().__init__()
-            self._root, self._lock, self._ended = b"rootroot", Lock(), None
+            self._root = b"rootroot"
+            self._lock = Lock()
+            self._ended = None
             self._conn = make_pipe(module, None, data, at)
             self._asked: dict[bytes, bool] = {}
             self._extra: dict[bytes, int] = {}
@@ -87,7 +97,8 @@ def make_session(module: ModuleType, data: bytes = b"", at: int = 0) -> Any:
             self._released: list[bytes] = []
             self._sequence = self._used_bytes = self._used_count = self._burst = 0
             self._credit_bytes = self._credit_count = 1 << 40
-            self._last, self._armed = 0.0, False
+            self._last = 0.0
+            self._armed = False
             self.log: list[Any] = []
 
         def _handle(self, kind: int, payload: bytes) -> None:
@@ -244,7 +255,8 @@ def test_an_exception_in_a_handler_leaves_its_frame_and_counts_what_came_before(
 def test_both_submit_alike(calls: list[tuple[bytes, int]], sequence: int, credit: int) -> None:
     sessions = [make_session(_pure), make_session(_fast)]
     for s in sessions:
-        s._sequence, s._credit_bytes = sequence, credit
+        s._sequence = sequence
+        s._credit_bytes = credit
         s._arm = s._flush  # The connection is busy, so C writes where Python arms the flusher.
         for fields, release in calls:
             s._last = float("inf")  # the clock stands still
@@ -279,7 +291,8 @@ def test_a_burst_is_written_in_parts(module: ModuleType) -> None:
     s._conn.out_bytes, s._last = 70_000, float("inf")
     s._kick()
     assert s.log == ["write"]
-    s._last, s._conn._tail = 0.0, b"busy"
+    s._last = 0.0
+    s._conn._tail = b"busy"
     s._kick()
     assert s.log == ["write", "write"] and s._burst == 1
 
@@ -331,7 +344,8 @@ def test_what_can_be_written_at_once_is_and_the_rest_is_left(ends: tuple[socket.
     assert got == large[: pipe._sent[0]]
     pipe.out.append(b"later")
     assert pipe._send_now() is False and pipe.out == [b"later"]
-    pipe._tail, pipe.out = None, ["text"]
+    pipe._tail = None
+    pipe.out = ["text"]
     pipe._sent.clear()
     with pytest.raises(TypeError):
         pipe._send_now()
@@ -458,7 +472,8 @@ def test_who_waits_for_a_call_reads_until_its_result_is_there(module: ModuleType
     s._values[oid(2)], s._pending[2], s._leader = None, oid(2), "somebody"
     s._lead_for(oid(2))
     assert s._leader == "somebody"
-    s._leader, s._asked[oid(2)] = None, True
+    s._leader = None
+    s._asked[oid(2)] = True
     s._lead_for(oid(2))
 
 
@@ -476,7 +491,8 @@ def test_a_worker_reads_until_there_is_work(module: ModuleType, ends: tuple[sock
     s._inbox.clear()
     s._leader = "somebody"
     s._lead_for_work()
-    s._leader, s._ended = None, b"over"
+    s._leader = None
+    s._ended = b"over"
     s._lead_for_work()
 
 
@@ -528,7 +544,9 @@ def test_a_ref_is_its_id(module: ModuleType) -> None:
         __slots__ = ()
 
     s = make_session(module)
-    a, b, c = Mine(oid(1), s), Mine(oid(1), s, True), Mine(oid(2), s)
+    a = Mine(oid(1), s)
+    b = Mine(oid(1), s, True)
+    c = Mine(oid(2), s)
     assert a == b and a != c and hash(a) == hash(b) == hash(oid(1)) and len({a, b, c}) == 2
     assert (a == oid(1), a is None, a._method, b._method, a._id, a._session) == (False, False, False, True, oid(1), s)
     seen: list[Any] = []
@@ -686,7 +704,8 @@ def test_nothing_leaks() -> None:
 
     blocks()
     tracemalloc.start()
-    before, traced = blocks(), tracemalloc.get_traced_memory()[0]
+    before = blocks()
+    traced = tracemalloc.get_traced_memory()[0]
     for _ in range(5):
         after = blocks()
     grown = tracemalloc.get_traced_memory()[0] - traced

@@ -18,7 +18,9 @@ def test_work_that_comes_while_the_flusher_ends_its_round_is_done() -> None:
     mobula.init(num_cpus=1, log_to_driver=False)
     try:
         s: Any = session()
-        flush, told, signalled = s.flush, threading.Event(), threading.Event()
+        flush = s.flush
+        told = threading.Event()
+        signalled = threading.Event()
 
         def flush_and_signal() -> None:
             flush()

@@ -40,7 +40,8 @@ class Scene:
 
     def __init__(self, actor: mobula.ActorHandle[Actor]) -> None:
         self.actor = actor
-        self.ref, self.other = same.remote(7), same.remote(8)
+        self.ref = same.remote(7)
+        self.other = same.remote(8)
         self.items = three.remote()
         self.taken: list[object] = []
         self.got: list[object] = []
@@ -82,7 +83,8 @@ def test_whatever_is_raised_in_the_middle_leaves_the_session_whole(name: str) ->
     s = process.session
     assert s is not None
     before = len(s._values)
-    number, where = 0, ""
+    number = 0
+    where = ""
     while where is not None:
         scene = Scene(actor)
         where = inject_interrupt(partial(operation, scene), number)
@@ -111,7 +113,8 @@ def test_an_exception_while_releases_are_sent_loses_at_most_one_of_them() -> Non
     assert s is not None
     kept = mobula.put(0)
     twice = mobula.get(mobula.put([kept]))  # With a second hold on some object, the releases are handled one by one in Python.
-    number, where = 0, ""
+    number = 0
+    where = ""
     while where is not None:
         refs = [mobula.put(i) for i in range(10)]
         ids = [ref._id for ref in refs]

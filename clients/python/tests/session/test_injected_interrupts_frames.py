@@ -28,7 +28,8 @@ def interrupt_everywhere(role: int, send: Callable[[FakeNode, Session], Callable
 
     The check that ``send`` returns must pass after the next read.
     """
-    number, where = 0, ""
+    number = 0
+    where = ""
     while where is not None:
         node = FakeNode()
         session = node.open(role)

@@ -25,7 +25,9 @@ from mobula._wire.frames import Broken
 from mobula._wire.locks import Lock
 from mobula._wire.poller import POLL_NS, SHORT_WAIT_NS, Poller
 
-US, MS, SECOND = 10**3, 10**6, 10**9
+US = 10**3
+MS = 10**6
+SECOND = 10**9
 SLICE = 3 * MS
 both = pytest.mark.parametrize("cls", [pure.Poller, hot.Poller], ids=["python", "in-use"])
 any_timeout = pytest.mark.parametrize("timeout", [None, 60.0])
@@ -35,11 +37,14 @@ class Reader:
     """Drives a poller with a simulated clock."""
 
     def __init__(self, cls: type[Poller]) -> None:
-        self.poller, self.now, self.polled_ns = cls(), 0, 0
+        self.poller = cls()
+        self.now = 0
+        self.polled_ns = 0
 
     def wait(self, input_after: int, core_back_after: int = 0) -> bool:
         """Simulates one wait, and reports whether it has polled. A poll loses the core to another thread for ``core_back_after``."""
-        polls, spent = self.poller.wait_began(self.now), 0
+        polls = self.poller.wait_began(self.now)
+        spent = 0
         if polls:
             spent = max(min(input_after, POLL_NS), core_back_after)
             self.poller.poll_ended(self.now + spent)
@@ -92,7 +97,9 @@ def test_polling_resumes_after_the_process_was_stopped(cls: type[Poller]) -> Non
 
 @pytest.mark.parametrize("seed", range(5))
 def test_both_implementations_decide_alike(seed: int) -> None:
-    draw, oracle, reader = random.Random(seed), Reader(pure.Poller), Reader(hot.Poller)
+    draw = random.Random(seed)
+    oracle = Reader(pure.Poller)
+    reader = Reader(hot.Poller)
     for _ in range(20):
         trouble = draw.choice([0, 0.01, 0.5])
         for _ in range(2000):
@@ -157,7 +164,9 @@ def test_ctrl_c_during_a_poll_is_raised_before_the_reader_sleeps(ends: tuple[Con
 @both
 def test_other_threads_run_during_a_poll(cls: type[Poller], ends: tuple[Conn, socket.socket]) -> None:
     conn, far = ends
-    begun, interval, deadline = threading.Event(), sys.getswitchinterval(), time.monotonic() + 60
+    begun = threading.Event()
+    interval = sys.getswitchinterval()
+    deadline = time.monotonic() + 60
     sender = threading.Thread(target=lambda: begun.wait() and far.send(b"x"))
     sys.setswitchinterval(1000)
     try:
@@ -200,7 +209,8 @@ def test_a_driver_does_not_poll_while_it_waits_for_several_calls(binary: str, mo
 
     monkeypatch.setenv("MOBULA_BUSY_POLL", "1")
     with mobula.init(num_cpus=2):
-        conn, wait = process.session().conn, mobula.remote(lambda: eventually((tmp_path / "seen").exists))
+        conn = process.session().conn
+        wait = mobula.remote(lambda: eventually((tmp_path / "seen").exists))
         refs = [wait.remote(), wait.remote()]
         threading.Thread(target=release).start()
         mobula.get(refs)

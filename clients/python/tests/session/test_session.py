@@ -388,7 +388,8 @@ def test_callbacks_are_called_once_without_anybody_waiting(node, session):
 
 
 def test_callbacks_come_also_while_another_thread_leads(node, session):
-    a, b = submit(session), submit(session)
+    a = submit(session)
+    b = submit(session)
     leader = Background(lambda: session.get([a], SECONDS))
     done = threading.Event()
     session.on_ready(b, lambda _: done.set())
@@ -401,7 +402,8 @@ def test_callbacks_come_also_while_another_thread_leads(node, session):
 def test_a_callback_that_raises_harms_nobody(node, session, monkeypatch):
     reported = []
     monkeypatch.setattr("sys.excepthook", lambda *a: reported.append(a[0]))
-    a, b = submit(session), submit(session)
+    a = submit(session)
+    b = submit(session)
     session.on_ready(a, lambda _: 1 / 0)
     node.result(1, encoded())
     node.result(2, encoded(b"v"))
@@ -494,7 +496,8 @@ def test_releases_are_sent_together_by_themselves(node, session):
 
 
 def test_a_result_for_a_released_object_is_dropped(node, session):
-    a, b = submit(session), submit(session)
+    a = submit(session)
+    b = submit(session)
     session.release(a)
     session.flush()
     node.result(1, encoded())
@@ -630,7 +633,8 @@ def test_cancel_and_kill_are_sent_at_once(node, session):
 
 
 def test_notices_are_told_to_a_driver_that_does_nothing(node):
-    seen, told = [], threading.Event()
+    seen = []
+    told = threading.Event()
     node.send(_wire.WELCOME, pb.Welcome(id_root=b"r" * 8))
     hello = pb.Hello(role=pb.ROLE_DRIVER, wants_logs=True)
     session = Session(node.client, hello, notice=lambda n: (seen.append(n), told.set()))
@@ -646,7 +650,9 @@ def test_notices_are_told_to_a_driver_that_does_nothing(node):
 
 
 def test_everything_resolves_when_the_node_is_lost(node, session):
-    ready, pending, borrowed = submit(session), submit(session), b"e" * 20
+    ready = submit(session)
+    pending = submit(session)
+    borrowed = b"e" * 20
     session.hold(borrowed)
     called = threading.Event()
     session.on_ready(pending, lambda _: called.set())
@@ -661,7 +667,10 @@ def test_everything_resolves_when_the_node_is_lost(node, session):
         Background(stream.next),
     ]
     node.close()
-    gets, wait, query, item = waits[:2], waits[2], waits[3], waits[4]
+    gets = waits[:2]
+    wait = waits[2]
+    query = waits[3]
+    item = waits[4]
     for got in gets:
         error = error_of(got.result()[0])
         assert error.kind == value_pb2.ERROR_KIND_NODE_LOST
@@ -839,7 +848,8 @@ def test_a_worker_gets_tasks_in_order_and_gives_outcomes(node, worker):
     node.template()
     for handle in (1 << 33, 2):
         node.execute(handle)
-    first, second = worker.work.next_execute(), worker.work.next_execute()
+    first = worker.work.next_execute()
+    second = worker.work.next_execute()
     assert (first.handle, second.handle) == (1 << 33, 2)
     assert worker.work.templates[1].name == "m.f"
     assert worker.work.open_value(first.args, first).meta == b"\x90"
@@ -905,7 +915,8 @@ def test_a_task_says_no_more_for_what_it_waits_once_several_threads_wait(node, w
     node.template()
     node.execute(1)
     running = worker.work.next_execute()
-    a, b = submit(worker), submit(worker)
+    a = submit(worker)
+    b = submit(worker)
 
     def get(oid):
         worker.work.running[threading.get_ident()] = running

@@ -122,7 +122,8 @@ def test_descriptors_go_beside_their_wire(ends):
     data, fds, _, _ = socket.recv_fds(peer, 1000, 8)
     while len(data) < 4 * 8 + 5 + 6 + 5 + 6:
         more, more_fds, _, _ = socket.recv_fds(peer, 1000, 8)
-        data, fds = data + more, fds + more_fds
+        data = data + more
+        fds = fds + more_fds
     assert data == frame(8, b"first") + frame(32, b"second") + frame(9, b"third") + frame(32, b"fourth")
     assert len(fds) == 2
     os.write(fds[0], b"x")

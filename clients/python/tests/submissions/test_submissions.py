@@ -166,7 +166,9 @@ def test_a_plain_driver_is_listed_and_has_no_log(client: JobSubmissionClient, he
 
 @pytest.mark.extended
 def test_submissions_start_by_priority_and_then_by_arrival(cluster: tuple[Node, Node], tmp_path: Path) -> None:
-    head, client, order = cluster[0], client_of(cluster[0]), tmp_path / "order"
+    head = cluster[0]
+    client = client_of(cluster[0])
+    order = tmp_path / "order"
     submit = functools.partial(client.submit_job, entrypoint_resources={"far": 1})
     holder = submit(entrypoint=f"echo started; {FOREVER}", priority=-9)
     first_line(client, holder)
@@ -193,7 +195,8 @@ def test_priority_also_orders_submissions_with_different_demands(client: JobSubm
     submit = functools.partial(client.submit_job, entrypoint=f"echo started; {FOREVER}", entrypoint_label_selector={"zone": "!b"})
     holder = submit(entrypoint_num_cpus=1)
     first_line(client, holder)
-    low, high = submit(entrypoint_num_cpus=0.6), submit(entrypoint_num_cpus=0.7, priority=1)
+    low = submit(entrypoint_num_cpus=0.6)
+    high = submit(entrypoint_num_cpus=0.7, priority=1)
     eventually(lambda: head.must("list", "actors").upper().count("PENDING") == 2, "two waiting supervisors")
     # Lower work may start while higher work waits for its worker (docs/clusters/sharing.md).
     eventually(lambda: not head.query("status")["workers"].get("starting"), "the start of their workers")
@@ -577,7 +580,8 @@ def test_submissions_survive_the_loss_of_a_server_unless_it_has_run_them(binary:
         first = group.start("a", "up", "--listen", "127.0.0.1", "--resource", "a=1")
         second, _ = (group.start(name, *first.join_arguments(), "--control") for name in "bc")
         eventually(lambda: first.run("controlplane", "servers").stdout.count("voting") == 3, "three voters")
-        doomed, client = client_of(first), client_of(second)
+        doomed = client_of(first)
+        client = client_of(second)
         output_of(doomed, "true", submission_id="earlier")
         accepted = doomed.submit_job(entrypoint=f"echo started; {FOREVER}")
         placed = client.submit_job(entrypoint=f"echo started; {FOREVER}", entrypoint_resources={"a": 1})

@@ -50,7 +50,9 @@ def await_log(node: Node, submission: str, text: str) -> None:
 def test_running_and_waiting_submissions_survive_their_owner(group: Nodes, head: Node, tmp_path: Path, how: signal.Signals) -> None:
     owner = group.start("owner", *head.join_arguments())
     group.start("far", *head.join_arguments(), "--resource", "far=1")
-    doomed, client, order = client_of(owner), client_of(head), tmp_path / "order"
+    doomed = client_of(owner)
+    client = client_of(head)
+    order = tmp_path / "order"
     created = owner.must("api-token", "create").strip()
     (tmp_path / "large").write_bytes(os.urandom(600_000))
     running = doomed.submit_job(entrypoint=f"echo $RAY_AUTH_TOKEN; {until(tmp_path / 'go')}; echo after; exit 3", **FAR)
@@ -71,7 +73,8 @@ def test_running_and_waiting_submissions_survive_their_owner(group: Nodes, head:
 @slow
 def test_a_new_owner_keeps_the_order_and_the_end_of_a_long_log_and_can_stop(group: Nodes, tmp_path: Path) -> None:
     head = group.start("head", "up", "--listen", "127.0.0.1", "--resource", "far=1")
-    owner, client = group.start("owner", *head.join_arguments()), client_of(head)
+    owner = group.start("owner", *head.join_arguments())
+    client = client_of(head)
     entrypoint = "trap 'echo cleaned up; exit' TERM; yes $(seq 99) | head -n 35000; echo ready; sleep 1000 & wait"
     running = client_of(owner).submit_job(entrypoint=entrypoint, **FAR)
     for name in "dbca":
@@ -116,7 +119,8 @@ mobula.kill(late)
 @slow
 def test_a_detached_actor_that_starts_after_the_death_of_its_owner_lives_until_it_is_killed(group: Nodes, tmp_path: Path) -> None:
     head = group.start("head", "up", "--listen", "127.0.0.1", "--resource", "far=1")
-    owner, client = group.start("owner", *head.join_arguments()), client_of(head)
+    owner = group.start("owner", *head.join_arguments())
+    client = client_of(head)
     (tmp_path / "main.py").write_text(LATE)
     creator = client_of(owner).submit_job(entrypoint=f"python {tmp_path}/main.py {tmp_path}/go")
     await_log(head, creator, "constructing")
@@ -139,7 +143,8 @@ def test_a_draining_owner_passes_on_its_waiting_submissions(group: Nodes, head: 
 
 
 def test_a_submission_with_retries_runs_again_when_its_node_is_lost(group: Nodes, head: Node, tmp_path: Path) -> None:
-    owner, client = group.start("owner", *head.join_arguments()), client_of(head)
+    owner = group.start("owner", *head.join_arguments())
+    client = client_of(head)
     script = "echo $MOBULA_SUBMISSION_UID $MOBULA_SUBMISSION_ATTEMPT $MOBULA_RECONNECT; test $MOBULA_SUBMISSION_ATTEMPT = 2 || sleep 1000"
     (tmp_path / "run.sh").write_text(script)
     flags = ["--no-wait", "--max-retries=1", "--working-dir", str(tmp_path)]
@@ -260,7 +265,8 @@ assert [result.metrics["step"] for result in tuner.fit()] == [4]
 @pytest.mark.parametrize("program", [TRAIN, TUNE], ids=["train", "tune"])
 def test_a_retry_continues_from_the_checkpoint(group: Nodes, head: Node, tmp_path: Path, program: str, how: signal.Signals) -> None:
     flags = [*head.join_arguments(), "--resource", "far=1", "--cpus", "0"]
-    first, client = group.start("first", *flags), client_of(head)
+    first = group.start("first", *flags)
+    client = client_of(head)
     (tmp_path / "main.py").write_text(STEPS + program)
     submission = client.submit_job(entrypoint=f"python main.py {tmp_path}", runtime_env={"working_dir": str(tmp_path)}, max_retries=1, **FAR)
     await_log(head, submission, "halfway")

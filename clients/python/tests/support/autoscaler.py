@@ -18,7 +18,8 @@ class Scaled:
     """A head without CPUs, and the autoscaler's processes."""
 
     def __init__(self, head: str, config: Path) -> None:
-        self.head, self.config = head, config
+        self.head = head
+        self.config = config
         self.processes: list[subprocess.Popen[bytes]] = []
 
     def start(self) -> subprocess.Popen[bytes]:

@@ -44,7 +44,8 @@ def stand_in(directory: Path, gpus: int) -> dict[str, str]:
     The directory also gets the module ``cuda_stand_in``. Its function ``devices()`` returns what the process saw at its first CUDA call, such
     as ``"0,1"``, or None before that call.
     """
-    library, every = directory / "libcuda_stand_in.so", ",".join(map(str, range(gpus)))
+    library = directory / "libcuda_stand_in.so"
+    every = ",".join(map(str, range(gpus)))
     command = ["cc", "-shared", "-fPIC", f'-DALL="{every}"', "-o", str(library), "-x", "c", "-"]
     subprocess.run(command, input=_SOURCE, text=True, timeout=120, check=True)
     (directory / "cuda_stand_in.py").write_text(_MODULE)

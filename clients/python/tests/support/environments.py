@@ -12,7 +12,8 @@ PROJECT = Path(__file__).resolve().parents[2]
 def python_with_packages(name: str, *packages: str, older: tuple[str, ...] = ()) -> Path:
     """Returns the Python of .venv-NAME, which has the packages in front of those of this Python. ``older`` overrides pinned versions."""
     venv = PROJECT.parents[1] / f".venv-{name}"
-    python, installed = venv / "bin" / "python", venv / "installed"
+    python = venv / "bin" / "python"
+    installed = venv / "installed"
     with open(__file__) as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # Tests in other processes may need the same environment.
         if not installed.exists() or installed.read_text() != " ".join(packages + older):

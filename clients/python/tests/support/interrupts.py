@@ -74,7 +74,8 @@ def inject_interrupt(operation: Callable[[], object], number: int) -> str | None
 
     Raises AssertionError if the operation swallowed the exception.
     """
-    left, where = number, None
+    left = number
+    where = None
     called: set[int] = set()  # frames that have called Python code; Python does not check for signals when that call returns
 
     def trace(frame: FrameType, event: str, _: Any) -> Any:
@@ -84,7 +85,8 @@ def inject_interrupt(operation: Callable[[], object], number: int) -> str | None
             if not frame.f_code.co_filename.startswith(_PACKAGE) or _is_finaliser(frame):
                 return None
             frame.f_trace = trace  # Newer Pythons trace opcodes only if the frame already has its trace function.
-            frame.f_trace_opcodes, frame.f_trace_lines = True, False
+            frame.f_trace_opcodes = True
+            frame.f_trace_lines = False
         elif event == "opcode":
             if id(frame) in called:
                 called.discard(id(frame))

@@ -57,8 +57,12 @@ class Node:
     def __init__(
         self, binary: str, directory: Path, *arguments: str, env: Mapping[str, str] | None = None, cwd: Path | None = None, prefix: Sequence[str] = ()
     ) -> None:
-        self.binary, self.directory, self.arguments = binary, directory, arguments
-        self._command, self._env, self._cwd = [*prefix, binary, *arguments, f"--dir={directory}"], env, cwd
+        self.binary = binary
+        self.directory = directory
+        self.arguments = arguments
+        self._command = [*prefix, binary, *arguments, f"--dir={directory}"]
+        self._env = env
+        self._cwd = cwd
         self._log_file = directory.with_suffix(".log")
         _log_files.add(self._log_file)
         self.start()
@@ -136,7 +140,8 @@ class Nodes:
     """Starts nodes in one temporary directory, which is also their working directory."""
 
     def __init__(self, binary: str, directory: Path) -> None:
-        self.binary, self.directory = binary, directory
+        self.binary = binary
+        self.directory = directory
         self.started: list[Node] = []
 
     def start(self, name: str, *arguments: str, env: Mapping[str, str] | None = None) -> Node:

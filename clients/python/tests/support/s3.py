@@ -12,7 +12,8 @@ import pytest
 
 from support.eventually import eventually
 
-USER, SECRET = "tester", "secret-of-the-test"
+USER = "tester"
+SECRET = "secret-of-the-test"
 
 
 @contextlib.contextmanager

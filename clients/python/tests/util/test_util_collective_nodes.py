@@ -131,7 +131,8 @@ def rings() -> Iterator[list[_tcp.Ring]]:
 
 
 def test_an_array_may_be_changed_when_its_broadcast_has_returned(rings: list[_tcp.Ring]) -> None:
-    sent, received = np.ones(_zerocopy.SMALLEST_BYTES, np.uint8), np.zeros(_zerocopy.SMALLEST_BYTES, np.uint8)
+    sent = np.ones(_zerocopy.SMALLEST_BYTES, np.uint8)
+    received = np.zeros(_zerocopy.SMALLEST_BYTES, np.uint8)
 
     def broadcast_and_change() -> None:
         rings[0].broadcast(sent, 0)
@@ -160,7 +161,8 @@ def test_a_broadcast_fails_if_its_source_is_interrupted_after_sending(rings: lis
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems always copy")
 @pytest.mark.parametrize("refused", [None, "_fill", "_splice"])
 def test_a_read_only_array_is_sent_whether_or_not_the_system_allows_zero_copy(rings: list[_tcp.Ring], refused: str | None) -> None:
-    sent, received = np.arange(_tcp.PIECE_BYTES), np.zeros(_tcp.PIECE_BYTES, int)
+    sent = np.arange(_tcp.PIECE_BYTES)
+    received = np.zeros(_tcp.PIECE_BYTES, int)
     sent.flags.writeable = False
     if refused:
         setattr(rings[0]._sender, refused, mock.Mock(side_effect=OSError(errno.EPERM, "the sandbox refuses the call")))

@@ -83,7 +83,8 @@ def test_a_function_may_change_small_arrays_as_on_the_other_backends() -> None:
         array *= 2
         return float(array.sum())
 
-    small, large = numpy.ones(50_000), numpy.ones(200_000)
+    small = numpy.ones(50_000)
+    large = numpy.ones(200_000)
     with joblib.parallel_backend("mobula", n_jobs=2):
         assert joblib.Parallel()(joblib.delayed(double)(small) for _ in range(3)) == [100_000] * 3
         with pytest.raises(ValueError, match="read-only"):

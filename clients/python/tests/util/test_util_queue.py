@@ -82,7 +82,8 @@ def test_items_come_to_the_living_when_a_consumer_has_died() -> None:
             return q.get()
 
     q = Queue()
-    dead, living = Consumer.remote(), Consumer.remote()
+    dead = Consumer.remote()
+    living = Consumer.remote()
     first = dead.take.remote(q)
     eventually(lambda: mobula.get(q.actor.waiting.remote()) == 1)
     second = living.take.remote(q)

@@ -14,7 +14,8 @@ import mobula
 
 pytestmark = pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs the allocator of glibc")
 
-PIECES, SIZE = 16, 1 << 20
+PIECES = 16
+SIZE = 1 << 20
 PAGES = PIECES * SIZE // mmap.PAGESIZE
 
 

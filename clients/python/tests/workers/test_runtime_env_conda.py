@@ -55,7 +55,8 @@ def test_an_environment_by_specification_by_path_and_by_name(tmp_path, named):
 
 
 def test_another_python_serves_a_submission_but_not_this_driver(head, tmp_path):
-    own, other = sys.version_info.minor, 13 if sys.version_info.minor == 14 else 14
+    own = sys.version_info.minor
+    other = 13 if sys.version_info.minor == 14 else 14
     (file := tmp_path / "environment.yml").write_text(f"channels: {CHANNELS}\ndependencies:\n- python=3.{other}\n")
     with pytest.raises(RuntimeEnvSetupError, match=rf"the driver runs Python 3.{own}, but .* is Python 3.{other}"):
         evaluate(str(file), "1")

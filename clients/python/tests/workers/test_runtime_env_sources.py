@@ -129,7 +129,9 @@ def unpack_without_filter(folder: Path, monkeypatch: pytest.MonkeyPatch, *member
     with tarfile.open(folder / "a.tgz", "w:gz") as archive:
         for name, kind, link in members:
             member = tarfile.TarInfo(name)
-            member.type, member.linkname, member.mode = kind, link, 0o4777
+            member.type = kind
+            member.linkname = link
+            member.mode = 0o4777
             archive.addfile(member)
     if hasattr(tarfile, "data_filter"):
         monkeypatch.setattr(tarfile.TarFile, "extraction_filter", staticmethod(tarfile.fully_trusted_filter))

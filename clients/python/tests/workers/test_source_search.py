@@ -13,7 +13,8 @@ def test_each_file_is_parsed_once_and_each_import_is_followed_once(tmp_path, mon
     files = [tmp_path / f"{name}.py" for name in names]
     for file in files:
         file.write_text(f"# {file}\nimport absent.inner.module, {', '.join(names)}")
-    parsed, examined = [], Counter()
+    parsed = []
+    examined = Counter()
 
     def parse(source):
         parsed.append(source)

@@ -106,7 +106,8 @@ class ActorClass(Generic[T]):
         Raises TypeError if the arguments do not match the constructor, and ValueError if the name is taken.
         """
         options = self._default_options
-        name, namespace = options.get("name"), options.get("namespace")
+        name = options.get("name")
+        namespace = options.get("namespace")
         if name is not None:
             if name == "":
                 raise ValueError("Actor name cannot be an empty string.")
@@ -125,7 +126,8 @@ class ActorClass(Generic[T]):
         packed, ref_args, keywords = _values.pack_args(args, kwargs, function=f"{self._class_name}.__init__")
         if self._code.awaits_tensors and may_have_tensors(packed, ref_args):
             self._code.expect_tensors(self._class)
-        known, imports = self._template, self._code.imports
+        known = self._template
+        imports = self._code.imports
         if known is None or known[0] is not s or known[2] != imports:
             known = self._template = (s, self._register(s, description), imports)
         template = known[1] if process.capture is None else self._register(s, description, process.capture)
@@ -372,7 +374,8 @@ class ForeignActorClass:
         if kwargs and self._language != PYTHON:
             raise TypeError(f"{self._class_name} takes arguments by position, not by name: {', '.join(kwargs)}")
         options = self._default_options
-        name, namespace = options.get("name"), options.get("namespace")
+        name = options.get("name")
+        namespace = options.get("namespace")
         check_namespace(namespace)
         s = session()
         cls = CrossLanguageClass(self._class_name, self._language, self._executable)

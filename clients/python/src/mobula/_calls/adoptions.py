@@ -56,7 +56,8 @@ class Adoptions:
             self._ask(owners, hold._id)
 
     def _ask(self, owner: _Owner, object_id: bytes) -> None:
-        s, key = self._session, id(owner)
+        s = self._session
+        key = id(owner)
         with s.lock:
             if key in self._holds:
                 return

@@ -193,7 +193,8 @@ def wait(ray_waitables: list[Any], *, num_returns: int = 1, timeout: float | Non
         raise TypeError(f"wait() expected a list of ray.ObjectRef or ray.ObjectRefGenerator, got {type(ray_waitables)}")
     if timeout is not None and timeout < 0:
         raise ValueError(f"The 'timeout' argument must be nonnegative. Received {timeout}")
-    s, ids = process.session, None
+    s = process.session
+    ids = None
     if s is not None:  # a loop passes the refs that the last wait left, whose ids are cached and unique
         ids, s.waits.left = s.waits.left, None
         if ids is not None and not has_ids(ray_waitables, ObjectRef, ids):
@@ -292,7 +293,8 @@ def cancel(ray_waitable: Waitable, *, force: bool = False, recursive: bool = Tru
         raise TypeError(f"ray.cancel() only supported for object refs. For actors, try ray.kill(). Got: {type(ray_waitable)}.")
     if force and ray_waitable._method:
         raise ValueError("force=True is not supported for actor tasks.")
-    s, own = session(), ray_waitable._session
+    s = session()
+    own = ray_waitable._session
     (s if successor(own) is own else own).cancel(ray_waitable._id, force=force, recursive=recursive)
 
 

@@ -6,7 +6,8 @@ import re
 from collections.abc import Mapping
 from urllib.parse import quote, unquote
 
-_BYTES_MAX, _ENTRIES_MAX = 8192, 64
+_BYTES_MAX = 8192
+_ENTRIES_MAX = 64
 _TOKEN = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
 
 

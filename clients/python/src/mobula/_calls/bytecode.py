@@ -40,9 +40,12 @@ def summarize(code: CodeType) -> Summary:
     """Returns the summary of a code object, without that of the functions and classes that it defines."""
     summary = Summary([], {}, set())
     instructions = _instructions(code)
-    skipped_until, early = 0, True
+    skipped_until = 0
+    early = True
     for at, instruction in enumerate(instructions):
-        operation, value, certain = instruction.opname, instruction.argval, instruction.offset >= skipped_until
+        operation = instruction.opname
+        value = instruction.argval
+        certain = instruction.offset >= skipped_until
         if instruction.opcode in _JUMPS:
             skipped_until = max(skipped_until, value)
         elif operation in ("RETURN_VALUE", "RETURN_CONST"):
@@ -50,7 +53,8 @@ def summarize(code: CodeType) -> Summary:
         elif operation.startswith(("CALL", "STORE_SUBSCR", "DELETE_SUBSCR", "STORE_ATTR", "STORE_SLICE")):
             early = False
         elif operation == "IMPORT_NAME":
-            level, members = instructions[at - 2].argval, instructions[at - 1].argval
+            level = instructions[at - 2].argval
+            members = instructions[at - 1].argval
             module = "." * level + value
             names = [module, *(f"{module}.{member}" if value else module + member for member in members or ())]
             summary.imports.extend(Import(name, certain, early) for name in names)
@@ -92,7 +96,8 @@ def _last_name(instruction: dis.Instruction) -> object:
 
 def _is_harmless(following: Sequence[dis.Instruction]) -> bool:
     """Reports whether the two instructions after the load of a table only read it, or set a variable that no import reads."""
-    first, second = following[0], following[-1]
+    first = following[0]
+    second = following[-1]
     if first.opname in ("LOAD_ATTR", "LOAD_METHOD"):
         return first.argval in _READERS or (first.argval == "setdefault" and second.argval in _READ_LATE)
     if first.opname.startswith("LOAD_"):

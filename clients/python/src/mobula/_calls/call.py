@@ -24,7 +24,9 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 
-FUNCTION, ACTOR, METHOD = 1, 2, 3
+FUNCTION = 1
+ACTOR = 2
+METHOD = 3
 """The kinds of templates."""
 
 GO = 1
@@ -146,7 +148,10 @@ class Call:
             self.large = True
             args, kwargs = put_large(s, args, kwargs, self.portable)
             packed, ref_args, keywords = _values.pack_args(args, kwargs, portable=self.portable, function=self.name)
-        span, traceparent, tracestate, baggage = None, "", "", ""
+        span = None
+        traceparent = ""
+        tracestate = ""
+        baggage = ""
         if process.tracer is not None or (task is not None and (task.execute.traceparent or task.execute.baggage)):
             span, traceparent, tracestate, baggage = begin_submit(self.name, task)
         try:

@@ -73,7 +73,8 @@ def tags_of(hints: dict[str, Any]) -> dict[str, Any]:
 
 def reader_of(hint: Any, aliases: tuple[Any, ...] = ()) -> Reader | None:
     """Returns the reader of a type, or None if its values need no conversion. ``aliases`` are the type aliases that are being expanded."""
-    origin, args = typing.get_origin(hint) or hint, typing.get_args(hint)
+    origin = typing.get_origin(hint) or hint
+    args = typing.get_args(hint)
     if isinstance(hint, typing.NewType):
         return reader_of(hint.__supertype__, aliases)
     if origin is Array or getattr(origin, "__name__", "") == "NDArray":
@@ -220,7 +221,8 @@ class _Map:
     def __call__(self, value: Any) -> Any:
         if value is None:
             return {}
-        key, read = self.key, self.element
+        key = self.key
+        read = self.element
         if type(value) is not dict or (key is None and read is None):
             return value
         if isinstance(key, (_List, _Numbers)):  # the decoder has made a tuple of it, and a list cannot be a key
@@ -335,7 +337,8 @@ class _Structure:
     @functools.cached_property
     def fields(self) -> list[_Field]:
         """The fields. They are described on first use, because types may refer to each other."""
-        hints, names = (type_hints if self.generated else read_type_hints)(self.cls), getattr(self.cls, NAMES, {})
+        hints = (type_hints if self.generated else read_type_hints)(self.cls)
+        names = getattr(self.cls, NAMES, {})
         if self.is_dict:
             return [_Field(name, name, reader_of(hint), None) for name, hint in hints.items()]
         fields = []
@@ -349,7 +352,8 @@ class _Structure:
     @functools.cached_property
     def tags(self) -> dict[str, Any]:
         """The values of the fields that can have only one, by the names under which they are sent."""
-        hints, names = (type_hints if self.generated else read_type_hints)(self.cls), getattr(self.cls, NAMES, {})
+        hints = (type_hints if self.generated else read_type_hints)(self.cls)
+        names = getattr(self.cls, NAMES, {})
         return {names.get(name, name): value for name, value in tags_of(hints).items()}
 
     def has_tags_of(self, value: dict[Any, Any]) -> bool:
@@ -370,7 +374,8 @@ class _Structure:
             if self.generated and value is not None and not isinstance(value, self.cls):
                 raise BadValueError(f"a {type(value).__name__} was received where a {self.cls.__name__} was declared")
             return value
-        given, other = {}, None
+        given = {}
+        other = None
         for name, sent, read, zero in self.fields:
             if sent not in value:
                 other = _other_keys(value, [f.sent for f in self.fields]) if other is None else other

@@ -27,7 +27,8 @@ class Method:
     def __init__(self, name: str, signature: Signature, generator: bool, options: dict[str, Any], decorator: Any = None) -> None:
         self.name = name
         self.signature = signature
-        self.low, self.high = signature.low, signature.high
+        self.low = signature.low
+        self.high = signature.high
         self.is_generator = generator
         self.options = options
         self.decorator = decorator

@@ -34,7 +34,8 @@ def bad_retry_delay_max(value: float | None) -> str | None:
 
 def fill_durations(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
     """Writes the options into a ``task_pb2.Options``. Raises ValueError if the node of the open session would ignore them."""
-    limit, delay = options.get("time_limit"), options.get("retry_delay")
+    limit = options.get("time_limit")
+    delay = options.get("retry_delay")
     if (limit or delay) and process.session is not None and not process.session.time_options:
         raise ValueError("The node has an earlier version, which has no time limits and retry delays. Upgrade it.")
     if limit is not None:

@@ -116,7 +116,8 @@ class RemoteFunction(Generic[P, R_co]):
 
     def _renamed_call(self) -> Call | None:
         """Returns the original function's call with this copy's name, if the two can share a template. That saves encoding the options."""
-        original, s = self._original, session()
+        original = self._original
+        s = session()
         if original is None or not s.submit_names or self._code.admits_name(name := fitting_name(self._options["name"])):
             return None
         call = original._call
@@ -133,7 +134,8 @@ class RemoteFunction(Generic[P, R_co]):
         name = ""
         if template.options.name and s.submit_names and not self._code.admits_name(template.options.name):
             name, template.options.name = template.options.name, ""
-        code, awaits_tensors = self._code, self._code.awaits_tensors
+        code = self._code
+        awaits_tensors = self._code.awaits_tensors
         call = Call(s, code.register(s, template, self._function, self._function_name), self._function_name, returns, display_name=name)
         if awaits_tensors:
             call.for_tensors = partial(code.register_for_tensors, s, template, self._function, self._function_name)

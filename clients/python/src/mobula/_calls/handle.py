@@ -131,7 +131,8 @@ class ActorMethod:
         Raises TypeError if the arguments do not match the signature or cannot be serialized, and PendingCallsLimitExceeded if the actor's
         ``max_pending_calls`` is reached.
         """
-        m, handle = self._method, self._handle
+        m = self._method
+        handle = self._handle
         if self._overrides is None:
             calls = m.calls
             call = calls[1].get(handle._mobula_retries) if calls is not None and calls[0] is process.session else None
@@ -185,7 +186,8 @@ def _load_method(handle: ActorHandle[Any], name: str, overrides: dict[str, Any] 
 
 def connect(m: Method, handle: ActorHandle[Any]) -> Call:
     """Returns the call of a method without overrides, and caches it for the session."""
-    call, calls = bind_call(m, handle, {}), m.calls
+    call = bind_call(m, handle, {})
+    calls = m.calls
     if calls is None or calls[0] is not call.session:
         calls = m.calls = (call.session, {})
     calls[1][handle._mobula_retries] = call

@@ -424,9 +424,11 @@ def captured(options: Mapping[str, Any], capture: Capture) -> Mapping[str, Any]:
 def check_fits(options: Mapping[str, Any], name: str, out: task_pb2.Options, cpus: int) -> None:
     """Raises ValueError if a task fits no bundle of its placement group, or not the chosen bundle. ``cpus`` is the task's default CPU demand."""
     strategy: Any = options.get("scheduling_strategy")
-    group, index = options.get("placement_group", "default"), options.get("placement_group_bundle_index", -1)
+    group = options.get("placement_group", "default")
+    index = options.get("placement_group_bundle_index", -1)
     if isinstance(strategy, PlacementGroupSchedulingStrategy):
-        group, index = strategy.placement_group, strategy.placement_group_bundle_index
+        group = strategy.placement_group
+        index = strategy.placement_group_bundle_index
     bundles = getattr(group, "bundle_cache", None)
     if not bundles:
         return
@@ -442,7 +444,8 @@ def _fill_strategy(out: task_pb2.Options, options: Mapping[str, Any]) -> None:
     strategy: Any = options.get("scheduling_strategy")
     group: Any = options.get("placement_group", "default")
     if strategy is None and group not in ("default", None):
-        index, capture = options.get("placement_group_bundle_index", -1), options.get("placement_group_capture_child_tasks")
+        index = options.get("placement_group_bundle_index", -1)
+        capture = options.get("placement_group_capture_child_tasks")
         _fill_group(out, group, index, capture)
     elif strategy == "SPREAD":
         out.scheduling_strategy.spread = True

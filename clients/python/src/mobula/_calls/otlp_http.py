@@ -33,7 +33,8 @@ class _Transport(HTTPAdapter):
 
     def __init__(self, has_query: bool, as_json: bool) -> None:
         super().__init__()
-        self._has_query, self._as_json = has_query, as_json
+        self._has_query = has_query
+        self._as_json = as_json
 
     def send(self, request: requests.PreparedRequest, *args: Any, **kwargs: Any) -> requests.Response:
         if self._as_json:

@@ -112,7 +112,8 @@ class Reach:
         self._functions += 1
         self.changes_settings |= bytecode.changes_settings(function.__code__)
         for code in bytecode.nested(function.__code__):
-            summary, entered = bytecode.summarize(code), runs and code is function.__code__
+            summary = bytecode.summarize(code)
+            entered = runs and code is function.__code__
             self.names.update(summary.names)
             imports = _absolute(summary.imports, function.__globals__.get("__package__"))
             self.imported.update((found.name, entered and found.certain) for found in imports)
@@ -202,7 +203,8 @@ def _absolute(imports: list[Import], package: str | None) -> list[Import]:
 
 def _find(name: str) -> ModuleSpec | None:
     """Finds a module that belongs neither to Python, nor to Mobula, nor to an installed package."""
-    top, (parent, _, last) = name.partition(".")[0], name.rpartition(".")
+    top = name.partition(".")[0]
+    (parent, _, last) = name.rpartition(".")
     if top in sys.stdlib_module_names or top in ("mobula", "ray", "torch", "__main__"):
         return None
     spec: ModuleSpec | None = None

@@ -82,7 +82,8 @@ class ObjectRefGenerator(Generic[T_co]):
 
     def _take(self, following: Callable[[], bytes | None]) -> ObjectRef[Any] | None:
         """Returns the next item, if there is one. If an interrupt comes, the next call returns the same item."""
-        s, stream = self._ref._session, self._stream
+        s = self._ref._session
+        stream = self._stream
         if not self._made:
             taken = stream.taken
             try:

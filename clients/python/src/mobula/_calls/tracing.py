@@ -34,7 +34,8 @@ SCOPE = "github.com/mobula-dev/mobula"
 _CLOSE_S = 2.0
 """How long an exiting process waits for its last spans to be exported."""
 
-_TEXT_MAX, _STACK_MAX = 1024, 8 << 10
+_TEXT_MAX = 1024
+_STACK_MAX = 8 << 10
 """The maximum length of an error's message in a span, and of its stack."""
 
 _STATE_MAX = 512
@@ -119,7 +120,8 @@ class Tracer:
 
         from mobula._calls.baggage import encode
 
-        parent, entries = None, baggage.get_all()
+        parent = None
+        entries = baggage.get_all()
         if task is not None and not trace.get_current_span().get_span_context().is_valid:
             parent = extract(task.execute.traceparent, task.execute.tracestate, task.execute.baggage)
             entries = entries or baggage.get_all(parent)
@@ -191,7 +193,8 @@ class _Last:
 
     def __init__(self, do: Callable[[], object]) -> None:
         self._do = do
-        self._begin, self._done = threading.Event(), threading.Event()
+        self._begin = threading.Event()
+        self._done = threading.Event()
         threading.Thread(target=self._wait, name="mobula-last-spans", daemon=True).start()
 
     def _wait(self) -> None:
@@ -320,7 +323,8 @@ def _make_provider(role: str, version: str) -> tuple[TracerProvider, Any]:
 
 
 def _exporter() -> Any:
-    endpoint, protocol = _env("ENDPOINT"), _env("PROTOCOL")
+    endpoint = _env("ENDPOINT")
+    protocol = _env("PROTOCOL")
     if not protocol:
         protocol = "http/protobuf" if _port(endpoint) == 4318 else "grpc"
     if protocol not in ("grpc", "http/protobuf", "http/json"):

@@ -90,7 +90,8 @@ class Channel(io.TextIOBase):
         }
 
     def _open(self, output: str) -> None:
-        s, place = session(), self._place()
+        s = session()
+        place = self._place()
         here = NodeAffinitySchedulingStrategy(s.node_id.hex(), soft=False)
         cls: Any = remote(Mailbox)
         cls = cls.options(namespace=NAMESPACE, num_cpus=0, max_concurrency=8, scheduling_strategy=here)
@@ -121,7 +122,8 @@ class Channel(io.TextIOBase):
 
     def _call(self, method: str, *args: object) -> Any:
         """Calls the mailbox. The task keeps its CPUs, or else every queued task would start and pause too."""
-        s, mailbox = session(), self._mailbox
+        s = session()
+        mailbox = self._mailbox
         if mailbox is None:  # another thread has called `finish`
             raise NoTerminal("the task has finished")
         # In an empty context, the call is not a child of the task, so it is not cancelled with the task.

@@ -96,7 +96,8 @@ class Debugger(pdb.Pdb):
 
     def interaction(self, *args: Any, **kwargs: Any) -> None:
         """Reads commands until one of them resumes the task, or until the task must continue without a terminal."""
-        task, self._paused = self._task, True
+        task = self._task
+        self._paused = True
         try:
             super().interaction(*args, **kwargs)
         except NoTerminal as e:

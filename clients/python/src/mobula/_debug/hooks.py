@@ -49,7 +49,8 @@ class Hooks:
         """Returns the debugger of the calling thread. It lasts until the task finishes, so a terminal stays attached between breakpoints."""
         from mobula._debug.debugger import Debugger
 
-        task, thread = current.get(), threading.get_ident()
+        task = current.get()
+        thread = threading.get_ident()
         if task is None or task.handle not in self._worker.tasks:
             stepping = getattr(sys.gettrace(), "__self__", None)
             return stepping if isinstance(stepping, Debugger) else Debugger(None)

@@ -16,7 +16,10 @@ _SILENCE_SECONDS = 30.0
 """A terminal that has made no call for this long counts as gone."""
 _FINISH_SECONDS = 5.0
 
-PAUSED, RUNNING, FINISHED, REPLACED = "paused", "running", "finished", "replaced"
+PAUSED = "paused"
+RUNNING = "running"
+FINISHED = "finished"
+REPLACED = "replaced"
 
 
 class Mailbox:
@@ -48,7 +51,10 @@ class Mailbox:
     def pause(self, place: dict[str, str], output: str) -> None:
         """Is called by the worker when pdb needs a command."""
         with self._changed:
-            self._state, self._place, self._output, self._seen = PAUSED, place, output, time.monotonic()
+            self._state = PAUSED
+            self._place = place
+            self._output = output
+            self._seen = time.monotonic()
             self._changed.notify_all()
 
     def take(self) -> tuple[str | None, float]:
@@ -63,7 +69,9 @@ class Mailbox:
     def finish(self, output: str) -> None:
         """Takes the worker's last output, and waits briefly until the terminal has it. The job may end as soon as the task does."""
         with self._changed:
-            self._state, self._output, self._command = FINISHED, output, None
+            self._state = FINISHED
+            self._output = output
+            self._command = None
             self._changed.notify_all()
             self._changed.wait_for(lambda: not self._has_terminal(), _FINISH_SECONDS)
 
@@ -76,7 +84,8 @@ class Mailbox:
         """Returns the number of a new terminal, which replaces the previous terminal."""
         with self._changed:
             self._terminal += 1
-            self._attached, self._seen = True, time.monotonic()
+            self._attached = True
+            self._seen = time.monotonic()
             return self._terminal
 
     def exchange(self, terminal: int, command: str | None) -> tuple[str, str]:

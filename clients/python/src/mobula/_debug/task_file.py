@@ -48,7 +48,8 @@ def write(directory: str, saved: SavedTask) -> str:
     Raises ValueError if the task cannot be saved, and OSError.
     """
     body = _body(saved)
-    size, task_id = _HEADER_BYTES + layout.stored_size(body), bytes.fromhex(saved.task)
+    size = _HEADER_BYTES + layout.stored_size(body)
+    task_id = bytes.fromhex(saved.task)
     if size > BYTES_MAX:
         raise ValueError(f"its file would be larger than {BYTES_MAX >> 20} MiB")
     os.makedirs(directory, 0o700, exist_ok=True)
@@ -124,7 +125,8 @@ def _problem(data: memoryview) -> str:
 def _decode(body: memoryview) -> SavedTask:
     meta, parts, _ = layout.read_stored(body)
     description = json.loads(bytes(meta))
-    values, at = [], 0
+    values = []
+    at = 0
     for value in description["values"]:
         end = at + 1 + value["buffers"]
         values.append(Stored(value["format"], parts[at], parts[at + 1 : end], (), None))

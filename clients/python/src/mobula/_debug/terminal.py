@@ -30,7 +30,8 @@ class Paused(NamedTuple):
 
 def list_paused() -> list[Paused]:
     """Returns the paused tasks of all jobs, including jobs that have ended but have detached actors."""
-    asked, found = [], []
+    asked = []
+    found = []
     for name in sorted(a["name"] for a in list_named_actors(all_namespaces=True) if a["namespace"] == NAMESPACE):
         with contextlib.suppress(ValueError):  # the task has just continued
             mailbox = get_actor(name, NAMESPACE)

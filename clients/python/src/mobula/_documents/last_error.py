@@ -9,7 +9,8 @@ from typing import TypedDict
 
 from mobula.exceptions import RayTaskError
 
-_SUMMARY_MAX, _TRACEBACK_MAX = 300, 1500
+_SUMMARY_MAX = 300
+_TRACEBACK_MAX = 1500
 _FRAMEWORKS = ("mobula", "ray", "starlette", "fastapi", "asyncio", "anyio", "contextlib", "concurrent")
 
 

@@ -44,7 +44,8 @@ class Meter:
 
     def add(self, now: float, seconds: float, *, failed: bool) -> None:
         """Counts a finished request."""
-        sample, bucket = self._at(now), int(_BUCKETS_PER_DOUBLING * math.log2(max(1, seconds * 1e6)))
+        sample = self._at(now)
+        bucket = int(_BUCKETS_PER_DOUBLING * math.log2(max(1, seconds * 1e6)))
         sample["requests"] += 1
         sample["errors"] += failed
         sample["latency"][bucket] = sample["latency"].get(bucket, 0) + 1

@@ -92,7 +92,8 @@ class _RefusedAttribute:
     """An attribute that only Ray's version of a class has. A subclass, its other bases or an instance may define their own."""
 
     def __init__(self, cls: Any, name: str) -> None:
-        self._cls, self._name = cls, name
+        self._cls = cls
+        self._name = name
 
     def __get__(self, instance: object, owner: type | None = None) -> object:
         found = getattr(super(self._cls, owner if instance is None else instance), self._name, self)

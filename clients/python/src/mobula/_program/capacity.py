@@ -117,7 +117,8 @@ class Capacity:
 
     def __init__(self, present: Sequence[Machine], groups: Mapping[str, NodeGroup]) -> None:
         sizes = Counter(_group_of(machine.labels) for machine in present)
-        self.present, self.groups = present, groups
+        self.present = present
+        self.groups = groups
         self.addable = [group.machine for name, group in groups.items() for _ in range(min(group.most - sizes[name], _ADDABLE_MAX))]
         self.possible = [*present, *self.addable]
 

@@ -54,7 +54,8 @@ def _list_nodes(*, current: bool = False) -> Sequence[state_pb2.NodeInfo]:
 
     global _settings
     found = _all_pages(state_pb2.ListNodesRequest(limit=10_000, scope=state_pb2.SCOPE_CLUSTER if current else None, without_clocks=True))
-    known, settings = _settings, {}
+    known = _settings
+    settings = {}
     for n in filter(_is_alive, found):
         key = (n.record.ref.node_id, n.record.ref.epoch)
         if n.HasField("store"):
@@ -223,11 +224,14 @@ def timeline(filename: str | None = None) -> list[dict[str, Any]] | None:
         owner, last = split_name(t.function)
         names = [split_name(owner)[1], last]
         if t.kind == task_pb2.TEMPLATE_KIND_FUNCTION:
-            name, category = t.function, names[-1]
+            name = t.function
+            category = names[-1]
         elif t.kind == task_pb2.TEMPLATE_KIND_ACTOR:
-            name, category = "__init__", f"{names[-1]}.__init__"
+            name = "__init__"
+            category = f"{names[-1]}.__init__"
         else:
-            name, category = names[-1], ".".join(names[-2:])
+            name = names[-1]
+            category = ".".join(names[-2:])
         found.append({
             "cat": f"task::{category}", "name": name, "ph": "X", "pid": addresses.of(t.node_id), "tid": f"worker:{t.worker_id.hex()}",
             "ts": (t.begun_unix_ns - ahead.get(t.node_id, 0)) / 1000, "dur": (t.ended_unix_ns - t.begun_unix_ns) / 1000,

@@ -22,7 +22,9 @@ def raise_if_discarded(function: Callable[P, T]) -> Callable[P, T]:
     def call(*args: P.args, **kwargs: P.kwargs) -> T:
         if threading.current_thread() is not threading.main_thread():
             return function(*args, **kwargs)
-        previous, discarded, active = sys.unraisablehook, False, True
+        previous = sys.unraisablehook
+        discarded = False
+        active = True
 
         def note(report: sys.UnraisableHookArgs) -> None:
             nonlocal discarded

@@ -46,7 +46,8 @@ def address(directory: str) -> str:
 
     If the dashboard listens on all addresses, the host is the one that the node advertises to its cluster.
     """
-    access, host = _access(directory), advertised_host()
+    access = _access(directory)
+    host = advertised_host()
     url = str(access.get("url", ""))
     if host and access.get("allAddresses"):
         url = url.replace("127.0.0.1", f"[{host}]" if ":" in host else host)

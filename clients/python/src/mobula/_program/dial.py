@@ -54,7 +54,10 @@ class Dialer:
     ) -> None:
         """With ``failover``, a remote driver gives up an unreachable node within seconds."""
         self.addresses = [a if lookup.needs_lookup(a) and not os.path.exists(a) else os.path.abspath(a.removeprefix("unix:")) for a in addresses]
-        self._hello, self._environment, self._handlers, self._failover = hello, environment, handlers, failover
+        self._hello = hello
+        self._environment = environment
+        self._handlers = handlers
+        self._failover = failover
 
     @property
     def pause_seconds(self) -> float:

@@ -7,7 +7,9 @@ import threading
 from collections.abc import Iterator, Sequence
 from typing import TextIO
 
-_ERASE, _WRAP_OFF, _WRAP_ON = "\r\x1b[J", "\x1b[?7l", "\x1b[?7h"
+_ERASE = "\r\x1b[J"
+_WRAP_OFF = "\x1b[?7l"
+_WRAP_ON = "\x1b[?7h"
 
 
 class Footer:
@@ -21,7 +23,8 @@ class Footer:
     def show(self, owner: object, terminal: TextIO, lines: Sequence[str]) -> None:
         """Replaces the lines of an owner."""
         with self._lock:
-            self._lines[owner], self._terminal = lines, terminal
+            self._lines[owner] = lines
+            self._terminal = terminal
             self._draw()
 
     def remove(self, owner: object) -> None:

@@ -283,7 +283,9 @@ def _open(
         addresses = [directory] if directory else []
     dialer = Dialer(addresses, hello, environment, handlers, failover=hello.reconnects and (hello.may_move or reconnect is True))
     opened = dialer.start(settings) if directory is None else dialer.open_first()
-    process.session, process.node, process.printer = opened.session, opened.helper, printer
+    process.session = opened.session
+    process.node = opened.helper
+    process.printer = printer
     try:
         check_node_applies(hello.priority)
         if opened.helper is None:
@@ -337,7 +339,9 @@ def _install(opened: Opened) -> None:
         "webui_url": process.info.get("webui_url"),
         "runtime_env": opened.environment,
     }
-    process.info, process.session = info, s  # in this order, because a call of the new session reads the runtime environment
+    # in this order, because a call of the new session reads the runtime environment
+    process.info = info
+    process.session = s
     info["node_ip_address"] = cluster.own_address()
     info["webui_url"] = dashboard.remote_address(s.gateway, getattr(opened.helper, "url", "")) if s.gateway else dashboard.address(session_dir)
     if "mobula.util.metrics" in sys.modules:
@@ -384,9 +388,14 @@ def shutdown(*, wait_for_processes: bool = True, _exiting_interpreter: bool = Fa
 def _end(failure: str | None = "") -> None:
     """Closes the session of this process. If ``failure`` is not empty, the job fails with that text. If it is None, the job may have failed."""
     with process.lock:
-        s, node, printer = process.session, process.node, process.printer
+        s = process.session
+        node = process.node
+        printer = process.printer
         tracer, process.tracer = process.tracer, None
-        process.session, process.node, process.printer, process.info = None, None, None, {}
+        process.session = None
+        process.node = None
+        process.printer = None
+        process.info = {}
         process.kept = {}
         reconnector, process.reconnector = process.reconnector, None
         if reconnector is not None:

@@ -32,8 +32,13 @@ _NUMBERS = re.compile(r"[0-9a-fA-F]*\d[0-9a-fA-F]*|\s+")
 _BAR = re.compile(r"\[[^][]*(?:/s|s/\w+)[^][]*\]$")
 """Matches the end of a progress bar of tqdm or `tqdm_ray`, which has the time and the rate: ``[00:03<00:01,  9.95it/s]``."""
 _MARK = MARK.decode()
-_CYAN, _GREEN, _YELLOW, _RESET = "\033[36m", "\033[32m", "\033[33m", "\033[0m"
-_STDERR, _WARNING = 2, 3  # kinds of notices
+_CYAN = "\033[36m"
+_GREEN = "\033[32m"
+_YELLOW = "\033[33m"
+_RESET = "\033[0m"
+# kinds of notices
+_STDERR = 2
+_WARNING = 3
 
 
 class _Pattern:
@@ -70,7 +75,8 @@ class Deduplicator:
         if len(known.pids) == 1:
             return True  # a process may repeat itself
         known.count += 1
-        known.line, known.prefix = line, prefix
+        known.line = line
+        known.prefix = prefix
         return False
 
     def due(self, everything: bool = False) -> list[tuple[str, str, int]]:
@@ -85,7 +91,8 @@ class Deduplicator:
             if pattern.count:
                 out.append((pattern.prefix, pattern.line, pattern.count))
                 if not everything and pattern.count > 1:  # the line is still repeating, so start a new window
-                    pattern.since, pattern.count = now, 0
+                    pattern.since = now
+                    pattern.count = 0
                     self._recent[key] = pattern
         return out
 
@@ -175,7 +182,8 @@ class Printer:
             return []
         now = time.monotonic()
         if now - self._window > _WINDOW_S:
-            self._window, self._errors = now, 0
+            self._window = now
+            self._errors = 0
         self._errors += 1
         if self._errors > _ERRORS_MAX:
             return []

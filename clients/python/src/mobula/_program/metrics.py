@@ -81,7 +81,8 @@ def _open(metrics: Callable[[], list[dict[str, Any]]]) -> None:
     """Starts reporting to the node of the current session, if that node serves metrics."""
     global _session, _report, _last_report
     session = process.session
-    _session, _report = session, None
+    _session = session
+    _report = None
     folder = None if session is None else metrics_folder(session.address)
     if folder is None:
         return

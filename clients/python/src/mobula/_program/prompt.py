@@ -43,7 +43,9 @@ def _of_readline() -> Prompt | None:
     import readline
 
     line = readline.get_line_buffer()
-    prompt, before = str(sys.ps1), line  # if the library does not tell more
+    # if the library does not tell more
+    prompt = str(sys.ps1)
+    before = line
     try:
         import ctypes
 
@@ -74,7 +76,9 @@ def _of_pyrepl() -> Prompt | None:
 
 def _framed(text: str, row: int, column: int, last: int) -> Prompt:
     """Returns the prompt whose text ends in the row last, with the cursor at row and column."""
-    up, back, right = f"\x1b[{row}A" if row else "", f"\x1b[{last - row}A" if last > row else "", f"\x1b[{column}C" if column else ""
+    up = f"\x1b[{row}A" if row else ""
+    back = f"\x1b[{last - row}A" if last > row else ""
+    right = f"\x1b[{column}C" if column else ""
     return Prompt(f"{up}\r\x1b[J", f"{text}{back}\r{right}")
 
 
@@ -85,7 +89,8 @@ def _visible(text: str) -> str:
 
 def _width(text: str) -> int:
     """Returns how many columns text takes."""
-    width, escaped = 0, False
+    width = 0
+    escaped = False
     for c in text:
         if c == "\x1b" or escaped:
             escaped = not (escaped and c.isalpha())

@@ -35,7 +35,8 @@ class Reconnector(threading.Thread):
         """``install`` makes a session that of the process. It is called with the process's lock held."""
         super().__init__(name="mobula-reconnect", daemon=True)
         self.has_recovered = False  # whether a lost session was replaced
-        self._dialer, self._install = dialer, install
+        self._dialer = dialer
+        self._install = install
         self._bell: SimpleQueue[None] = SimpleQueue()
         self._logged: set[str] = set()  # the messages about the current session
         self._failures = 0
@@ -54,7 +55,8 @@ class Reconnector(threading.Thread):
     def run(self) -> None:
         """Follows the state of the current session."""
         while not self._stopped:
-            s, pause = self._current.session, _LOOK_SECONDS
+            s = self._current.session
+            pause = _LOOK_SECONDS
             s.on_change = self._on_change
             s.watch_lazily()
             watchers.update()
@@ -114,7 +116,8 @@ class Reconnector(threading.Thread):
         return False
 
     def _announce(self, old: Opened, new: Opened, *, moves: bool) -> None:
-        self._logged, self._failures = set(), 0
+        self._logged = set()
+        self._failures = 0
         self._log(f"{'moved' if moves else 'reconnected'} to {new.address}, as the new job {new.session.job_id.hex()}")
         if old.snapshots() != new.snapshots():
             self._log("files of the runtime environment have changed since the last session, and new workers use the changed files")

@@ -34,7 +34,8 @@ class Relay:
         """
         import subprocess
 
-        self.address, self.directory = address, ""
+        self.address = address
+        self.directory = ""
         try:
             self._process: subprocess.Popen[bytes] = subprocess.Popen(
                 [find_binary(), "relay", address],

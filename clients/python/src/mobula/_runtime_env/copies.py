@@ -25,7 +25,8 @@ class Copies:
     """Has the directory of this machine's snapshots, and the name for each path that the driver has sent."""
 
     def __init__(self, store: str = "", names: Mapping[str, str] | None = None) -> None:
-        self.store, self.names = store, dict(names or {})
+        self.store = store
+        self.names = dict(names or {})
 
     def add(self, source: str, name: str) -> None:
         """Notes the name of a path, unless the path has one."""
@@ -66,7 +67,8 @@ _sent = Copies()
 
 def publish(copies: Copies) -> Mapping[str, str]:
     """Makes the copies those of this driver's new session, and returns the variables for its workers."""
-    _sent.store, _sent.names = copies.store, copies.names
+    _sent.store = copies.store
+    _sent.names = copies.names
     return {VARIABLE: json.dumps(copies.names)} if copies.names else {}
 
 

@@ -93,7 +93,8 @@ class _Redirects(urllib.request.HTTPRedirectHandler):
     """Sends the login again only if a redirect stays on the same server."""
 
     def redirect_request(self, req: urllib.request.Request, *args: Any, **kwargs: Any) -> urllib.request.Request | None:
-        following, login = super().redirect_request(req, *args, **kwargs), req.get_header("Authorization")
+        following = super().redirect_request(req, *args, **kwargs)
+        login = req.get_header("Authorization")
         if following is not None and login and (following.type, following.host) == (req.type, req.host):
             following.add_unredirected_header("Authorization", login)
         return following

@@ -59,7 +59,8 @@ def prepare(env: Mapping[str, Any]) -> Prepared:
 def _localize_python_path() -> None:
     """Replaces the driver's directories in PYTHONPATH by this node's copies, except for the one that provides Mobula."""
     if copies.AWAY in os.environ and (inherited := os.environ.get("PYTHONPATH")):
-        sent, home = copies.current(), __file__.rpartition("/mobula/")[0]
+        sent = copies.current()
+        home = __file__.rpartition("/mobula/")[0]
         entries = [[entry] if entry == home else sent.search_path([entry]) for entry in inherited.split(os.pathsep)]
         os.environ["PYTHONPATH"] = os.pathsep.join(entry for each in entries for entry in each)
 
@@ -72,7 +73,8 @@ def installer_variables() -> dict[str, str]:
 def _install(tool: str, env: Mapping[str, Any], prepared: Prepared) -> Prepared:
     from mobula._runtime_env import conda, venv
 
-    spec, variables = env[tool], {**installer_variables(), venv.WORKING_DIR: prepared.directory}
+    spec = env[tool]
+    variables = {**installer_variables(), venv.WORKING_DIR: prepared.directory}
     try:
         if tool == "conda":
             python, _, active, uses = conda.ensure(spec, os.environ.get(VERSION, ""), variables)

@@ -30,9 +30,11 @@ _KEEP = 10 << 30
 
 def received() -> dict[str, Any]:
     """Returns the environment that the node has given to this process."""
-    text, part = os.environ.get(VARIABLE) or "{}", 1
+    text = os.environ.get(VARIABLE) or "{}"
+    part = 1
     while more := os.environ.get(f"{PART}{part}"):
-        text, part = text + more, part + 1
+        text = text + more
+        part = part + 1
     return dict(json.JSONDecoder().raw_decode(text.lstrip())[0])  # Further parts may be inherited from whoever has started the node.
 
 
@@ -88,7 +90,8 @@ def resolve(env: Mapping[str, Any], node_directory: str) -> dict[str, Any]:
 
     out = dict(env)
     excludes = out.pop("excludes", None) or []
-    directory, modules = out.get("working_dir"), out.get("py_modules", [])
+    directory = out.get("working_dir")
+    modules = out.get("py_modules", [])
     store = os.path.join(node_directory, "runtime")
     what = "working_dir"
     try:

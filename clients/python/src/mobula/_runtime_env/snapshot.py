@@ -46,7 +46,8 @@ def _members(inside: str) -> str:
 
 def _glob(segment: str) -> str:
     """Returns the regular expression of a part of a pattern between slashes."""
-    out, i = "", 0
+    out = ""
+    i = 0
     while i < len(segment):
         char = segment[i]
         i += 1
@@ -88,7 +89,9 @@ def _pattern(line: str) -> tuple[re.Pattern[str], bool] | None:
     if not segments[-1] and len(segments) > 1:
         segments[-1] = "**"
     segments = [s for i, s in enumerate(segments) if not (s == "**" and i and segments[i - 1] == "**")]
-    out, slash, last = "", False, len(segments) - 1
+    out = ""
+    slash = False
+    last = len(segments) - 1
     for i, segment in enumerate(segments):
         if segment == "**":
             if i == last:

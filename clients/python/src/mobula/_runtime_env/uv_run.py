@@ -42,7 +42,8 @@ Options = list[tuple[str, str | None]]
 def parse(words: Sequence[str]) -> tuple[Options, str] | None:
     """Returns the options of the arguments of ``uv run``, and the first word of its command. Returns None for another subcommand."""
     options: Options = []
-    rest, running = iter(words), False
+    rest = iter(words)
+    running = False
     for word in rest:
         if not word.startswith("-") or word in ("-", "--"):
             if running:
@@ -55,7 +56,8 @@ def parse(words: Sequence[str]) -> tuple[Options, str] | None:
             name, _, value = word.partition("=")
         else:
             short = word[1:].lstrip("Umnqsv")  # These take no value, and can precede another option in the same word.
-            name, value = "-" + short[:1], short[1:].removeprefix("=")
+            name = "-" + short[:1]
+            value = short[1:].removeprefix("=")
         takes_value = name in _WITH_VALUE or name.endswith(("-package", "-group"))
         options.append((name, (value or next(rest, "")) if takes_value else None))
     return None

@@ -68,7 +68,8 @@ class _Module:
         self.problems: list[Problem] = []
 
     def describe(self) -> Json:
-        functions, actors = [], []
+        functions = []
+        actors = []
         for name, thing in sorted(vars(self.module).items()):
             if not issubclass(type(thing), (RemoteFunction, ActorClass)):  # isinstance would evaluate a lazy proxy.
                 continue
@@ -144,7 +145,8 @@ class _Module:
         if count == "dynamic":
             self.problem(where, "return", f"{where} has num_returns='dynamic'", "other languages read streams one by one", "leave num_returns out")
             return {}
-        origin, args = typing.get_origin(hint), typing.get_args(hint)
+        origin = typing.get_origin(hint)
+        args = typing.get_args(hint)
         if yields or count == "streaming":
             item = args[0] if args and (origin in STREAMS or origin.__name__ in ("Iterable", "AsyncIterable")) else _UNSET
             converted = self.typed(where, "return", f"what {where} yields", item, name)

@@ -83,9 +83,11 @@ class Types:
                 return _PLAIN[hint]
         except TypeError:  # The annotation is not hashable.
             pass
-        origin, args = typing.get_origin(hint), typing.get_args(hint)
+        origin = typing.get_origin(hint)
+        args = typing.get_args(hint)
         if type(origin).__name__ == "TypeAliasType":  # a generic alias, as NDArray is in newer versions of NumPy
-            given, value = dict(zip(origin.__type_params__, args, strict=False)), origin.__value__
+            given = dict(zip(origin.__type_params__, args, strict=False))
+            value = origin.__value__
             free = tuple(given.get(parameter, Any) for parameter in getattr(value, "__parameters__", ()))
             return self.convert(value[free] if free else given.get(value, value), name)
         if origin is typing.Annotated or origin in (typing.Required, typing.NotRequired):
@@ -209,7 +211,8 @@ class Types:
     def _fresh(self, name: str) -> str:
         """Returns a unique name for a definition."""
         taken = {d["name"] for d in self.definitions.values()}
-        fresh, i = name, 2
+        fresh = name
+        i = 2
         while fresh in taken:
             fresh, i = f"{name}{i}", i + 1
         return fresh
@@ -232,7 +235,8 @@ class Types:
         raise Refusal(f"a {cls.__name__} cannot be sent to other languages", "make it a dataclass, or use built-in types")
 
     def _fields(self, cls: Any, names: list[str], optional: set[str]) -> list[Json]:
-        hints, out = hints_of(cls), []
+        hints = hints_of(cls)
+        out = []
         for name in names:
             field: Json = {"name": name, "type": self._inside(hints[name], f"{cls.__name__}{pascal(name)}", f".{name}")}
             if name in optional:

@@ -16,7 +16,8 @@ _RESULTS_MIN = 32
 """With fewer outstanding results, the get may be about to return."""
 _SHARE = 1 / 16
 """A pause is at most this share of the time that the get has waited, which bounds how much later the get can return."""
-_PAUSE_MIN, _PAUSE_MAX = 0.001, 0.008
+_PAUSE_MIN = 0.001
+_PAUSE_MAX = 0.008
 _READ_MAX = 16 << 10
 """After a read of so many bytes, the socket could fill up during a pause."""
 

@@ -34,7 +34,8 @@ T = TypeVar("T")
 
 _RELEASE_SECONDS = 0.01
 _FLUSH_SECONDS = 0.001
-_BACKLOG_MIN, _GATHER_SECONDS = 3, 0.005
+_BACKLOG_MIN = 3
+_GATHER_SECONDS = 0.005
 """While at least this many calls are about to start in an event loop, their results are written at most once in this time."""
 _RESTART_HINT = "the node's log says why it stopped; start a node and run the program again"
 _RECONNECT_HINT = "the node's log says why it stopped; new calls work once this program has reconnected, but the refs of this session are lost"
@@ -98,7 +99,9 @@ class Connection(Objects):
         self.work = Work(self, self.payloads, welcome.item_credit_bytes)
         self._inbox = self.work.inbox
 
-    kick, lead_for_work = Core._kick, Core._lead_for_work  # for the components
+    # for the components
+    kick = Core._kick
+    lead_for_work = Core._lead_for_work
 
     @property
     def peer(self) -> str:

@@ -52,7 +52,8 @@ class Failures:
 
     def _mark_handled(self, ids: Iterable[bytes]) -> None:
         """Implements `handled`. Needs the lock."""
-        handled, values = self._handled, self._values
+        handled = self._handled
+        values = self._values
         for oid in ids:
             self._unseen.pop(oid, None)
             if not values.get(oid):

@@ -216,7 +216,9 @@ class Objects(Core):
 
     def _request(self, ids: Iterable[bytes], want_value: bool) -> None:
         """Implements `ask`. Needs the lock."""
-        asked, values, want = self._asked, self._values, []
+        asked = self._asked
+        values = self._values
+        want = []
         for oid in ids:
             value = values.get(oid, self)
             if value is self:

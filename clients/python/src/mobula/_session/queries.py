@@ -36,7 +36,9 @@ class Queries:
         """Sends a query and waits for the reply. The reply has an error if the query failed or the session has ended. Raises GetTimeout."""
         if query.ByteSize() > frames.FRAME_MAX - 10:
             raise too_long(f"the query {query.WhichOneof('kind')}", query)
-        connection, waiter, number = self._connection, Waiter(), 0
+        connection = self._connection
+        waiter = Waiter()
+        number = 0
         reply: session_pb2.Reply | Waiter = waiter
         try:
             with connection.lock:
@@ -68,7 +70,8 @@ class Queries:
 
     def tell(self, query: session_pb2.Query) -> bool:
         """Has the flusher send a query whose reply is ignored. Returns False if the session has ended, is busy, or the node does not keep up."""
-        connection, data = self._connection, frame(frames.QUERY, query.SerializeToString())
+        connection = self._connection
+        data = frame(frames.QUERY, query.SerializeToString())
         deadline = time.monotonic() + _TELL_SECONDS
         while connection.lock.locked():  # if the caller is a finalizer, its own thread may hold the lock
             if time.monotonic() > deadline:
@@ -96,7 +99,8 @@ class Queries:
 
     def on_silence(self) -> None:
         """Probes a node that has sent nothing for a long time, and warns if the previous probe is unanswered."""
-        connection, watchdog = self._connection, self._watchdog
+        connection = self._connection
+        watchdog = self._watchdog
         watchdog.tell()
         if not watchdog.asked:
             with connection.lock:

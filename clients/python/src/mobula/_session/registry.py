@@ -70,7 +70,8 @@ class Registry:
                             "drop the results of options() after their calls"
                         )
                     number = number or highest
-                    out, data = connection.conn.out, frame(frames.TEMPLATE, tags.TEMPLATE_ID + varint(number) + content)
+                    out = connection.conn.out
+                    data = frame(frames.TEMPLATE, tags.TEMPLATE_ID + varint(number) + content)
                     self._numbers = highest
                     # An interrupt before this line loses a free number, and one after it leaves a template registered; both are harmless.
                     out.append(data)
@@ -104,7 +105,8 @@ class Registry:
 
     def _give_back(self) -> None:
         """Is like `give_back`, but needs the lock."""
-        out, closed = self._connection.conn.out, self._connection.closed
+        out = self._connection.conn.out
+        closed = self._connection.closed
         while self._dropped:
             number = self._dropped.popleft()
             if not closed:

@@ -110,13 +110,21 @@ class Session(Connection):
             raise
         conn.poller = new_poller() if hello.role == session_pb2.ROLE_DRIVER and not self.gateway else None
         super().__init__(conn, lock, hello.role, welcome, notice, unhandled)
-        self.job_id, self.node_id = welcome.job_id, welcome.node_id
-        self.namespace, self.address, self.limits = welcome.namespace, welcome.address, welcome.limits
-        self.network_address, self.cluster_id = welcome.network_address, welcome.cluster_id
-        self.bundle_selectors, self.submit_names, self.priorities = welcome.bundle_selectors, welcome.submit_names, welcome.priorities
-        self.time_options, self.collects_items = welcome.time_options, welcome.collects_items
+        self.job_id = welcome.job_id
+        self.node_id = welcome.node_id
+        self.namespace = welcome.namespace
+        self.address = welcome.address
+        self.limits = welcome.limits
+        self.network_address = welcome.network_address
+        self.cluster_id = welcome.cluster_id
+        self.bundle_selectors = welcome.bundle_selectors
+        self.submit_names = welcome.submit_names
+        self.priorities = welcome.priorities
+        self.time_options = welcome.time_options
+        self.collects_items = welcome.collects_items
         self.retry_backoff = welcome.retry_backoff
-        self.reconnects, self.adopts = hello.reconnects, welcome.adopts
+        self.reconnects = hello.reconnects
+        self.adopts = welcome.adopts
         self.adoptions: Adoptions | None = None
         self.waits = Waits(self, self._values)
         self._streams: dict[bytes, Stream] = {}  # streams that `stream` has not returned yet; guarded by lock
@@ -190,7 +198,8 @@ class Session(Connection):
                 sequence = self._sequence + 1
                 body = tags.SUBMIT_SEQUENCE + varint(sequence) + body
                 data = frame(frames.SUBMIT, body)
-                size, length = len(body), len(data)
+                size = len(body)
+                length = len(data)
                 values = self._values
                 if target is not oid:
                     for i in range(1, 1 if streaming else returns):
@@ -312,13 +321,16 @@ class Session(Connection):
             GetTimeout: some values had not arrived after timeout seconds.
         """
         deadline = None if timeout is None else time.monotonic() + timeout
-        values, asked, began = self._values, False, 0.0
+        values = self._values
+        asked = False
+        began = 0.0
         got: list[Stored] = []
         for at, oid in enumerate(ids):
             value = values.get(oid)
             if not value:
                 if not asked:
-                    asked, began = True, time.monotonic()
+                    asked = True
+                    began = time.monotonic()
                     self.ask(ids[at:], True)
                 if meanwhile is not None and got:
                     meanwhile(got)

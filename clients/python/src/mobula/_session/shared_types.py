@@ -15,7 +15,9 @@ from mobula._task_error import EXECUTIONS
 from mobula._wire import tags
 from mobula._wire.frames import FRAME_MAX, varint
 
-FORMAT_MSGPACK, FORMAT_PICKLE5, FORMAT_ERROR = 1, 2, 3
+FORMAT_MSGPACK = 1
+FORMAT_PICKLE5 = 2
+FORMAT_ERROR = 3
 
 Buffer = bytes | bytearray | memoryview
 Message = session_pb2.Execute | session_pb2.CancelTask | session_pb2.ActorGone | session_pb2.Exit | task_pb2.Template

@@ -42,7 +42,9 @@ class StatusPublisher:
     """
 
     def __init__(self, library: Literal["serve", "tune", "train", "data"], describe: Callable[[], Document], rows: str = "", key: str = "") -> None:
-        self._library, self._describe, self._rows = library, describe, rows
+        self._library = library
+        self._describe = describe
+        self._rows = rows
         self._key = key or os.urandom(8).hex()
         self._started = time.time()
         self._due = 0.0
@@ -105,7 +107,8 @@ def encode(document: Document, rows: str = "") -> str:
     fields = {name: _plain(value, name) for name, value in document.items() if name != rows}
     listed = document.get(rows)
     if isinstance(listed, Iterable):
-        room, remaining = BYTES_MAX - len(json.dumps(fields)) - len(rows) - 64, iter(listed)
+        room = BYTES_MAX - len(json.dumps(fields)) - len(rows) - 64
+        remaining = iter(listed)
         kept: list[object] = []
         omitted = 0
         for row in map(_plain, remaining):

@@ -30,7 +30,8 @@ class Waits:
 
     def wait(self, ids: Sequence[bytes], count: int, timeout: float | None = None) -> list[bool]:
         """Waits until `count` objects are ready or the timeout passes, and reports for each object whether it is ready."""
-        connection, values = self._connection, self._values
+        connection = self._connection
+        values = self._values
         ready = [(v := values.get(oid)) is not PENDING and v is not UNASKED for oid in ids]
         missing = count - sum(ready)
         if missing > 0 and timeout is not None and timeout <= 0:  # results that have already arrived still count
@@ -67,7 +68,8 @@ class Waits:
 
     def any_of(self, awaited: Sequence[bytes | Stream], deadline: float | None) -> bool:
         """Waits until `has_come` may be true for one of them. Returns False if the deadline passes first."""
-        connection, waiter = self._connection, Waiter()
+        connection = self._connection
+        waiter = Waiter()
         if deadline is not None and deadline <= time.monotonic():  # results that have already arrived still count
             connection.flush()
             connection.read_ready()
@@ -102,7 +104,8 @@ class Waits:
         The next wait for the same list reuses the waiter. A loop that takes results one by one then does not register for all objects each time.
         """
         deadline = None if timeout is None else time.monotonic() + timeout
-        connection, values = self._connection, self._values
+        connection = self._connection
+        values = self._values
         with connection.lock:
             standing, self._standing = self._standing, None
         if standing is not None and standing[0] is not ids:

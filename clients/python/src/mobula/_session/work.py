@@ -76,7 +76,8 @@ class Work:
 
         It writes pending output before it waits. Raises SessionLost if the session has ended.
         """
-        inbox, connection = self.inbox, self._connection
+        inbox = self.inbox
+        connection = self._connection
         deadline = None if timeout is None else time.monotonic() + timeout
         while True:
             if not inbox and block and deadline is None:
@@ -234,7 +235,9 @@ class Work:
         execute = self._waiting_task()
         handle = 0 if execute is None else execute.handle
         with self._connection.lock:
-            waiting, conn, data = self._blocked.get(handle, 0), self._connection.conn, b""
+            waiting = self._blocked.get(handle, 0)
+            conn = self._connection.conn
+            data = b""
             if waiting < 2:  # a second waiting thread releases the CPU unconditionally, because the first thread's result may already be there
                 said = tags.BLOCKED_HANDLE + varint(handle)
                 if not waiting and execute is not None:

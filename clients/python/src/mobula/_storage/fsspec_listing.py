@@ -20,10 +20,12 @@ def list_folder(client: Any, path: str, shown_as: str) -> list[FileInfo]:
         entries = client.ls(path, detail=True)
     except FileNotFoundError:
         return []
-    found, own_name = [], client._strip_protocol(path).strip("/")
+    found = []
+    own_name = client._strip_protocol(path).strip("/")
     for entry in entries:
         if entry["name"].strip("/") != own_name:  # That is the empty object by which some clients mark a folder.
             kind = {"file": fs.FileType.File, "directory": fs.FileType.Directory}.get(entry["type"], fs.FileType.Unknown)
-            name, size = posixpath.basename(entry["name"].rstrip("/")), entry["size"] if entry["type"] == "file" else None
+            name = posixpath.basename(entry["name"].rstrip("/"))
+            size = entry["size"] if entry["type"] == "file" else None
             found.append(fs.FileInfo(posixpath.join(shown_as, name), kind, size=size, mtime=entry.get("mtime")))
     return found

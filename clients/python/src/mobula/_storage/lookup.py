@@ -46,13 +46,16 @@ def _has_little_else(top: str, paths: Sequence[str], list_folders: Lister) -> bo
     for path in paths:
         while len(path := path.rpartition("/")[0]) > len(top) and path not in wanted:
             wanted.add(path)
-    level, folders_in_level, entries = [top], 1.0, 0.0
+    level = [top]
+    folders_in_level = 1.0
+    entries = 0.0
     while level:
         listings = list_folders(evenly(level, _SAMPLE_FOLDERS))
         scale = folders_in_level / len(listings)
         entries += scale * sum(map(len, listings))
         below = [info.path for listed in listings for info in listed if not info.is_file]
-        level, folders_in_level = [folder for folder in below if folder in wanted], scale * len(below)
+        level = [folder for folder in below if folder in wanted]
+        folders_in_level = scale * len(below)
         # Many folders side by side are partitions, which resemble each other. One of a few folders may be of any size.
         if len(level) < min(len(below), _SAMPLE_FOLDERS) or not 0 < entries <= _ENTRIES_PER_PATH_MAX * len(paths):
             return False

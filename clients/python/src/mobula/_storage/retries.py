@@ -69,7 +69,8 @@ class Attempts:
     """Counts the consecutive failures of one operation on a path."""
 
     def __init__(self, path: str, texts: Sequence[str] = TRANSIENT_ERRORS) -> None:
-        self._path, self._texts = path, texts
+        self._path = path
+        self._texts = texts
         self.failures = 0
 
     def pause(self, error: Exception) -> bool:

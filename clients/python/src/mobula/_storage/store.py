@@ -104,7 +104,8 @@ class Store:
         if (client := self._fsspec()) is None:
             found = self.retry(lambda: self.filesystem.get_file_info(fs.FileSelector(folder, allow_not_found=True, recursive=recursive)), folder)
         else:
-            found, folders = [], [folder]
+            found = []
+            folders = [folder]
             while folders:
                 listings = at_once(lambda path: self.retry(lambda: list_folder(client, self._unwrapped(path)[1], path), path), folders)
                 level = [info for listed in listings for info in listed]
@@ -273,7 +274,9 @@ class _ResumingReader:
     """Reads a file from its beginning, and opens it again at the same position after a transient error."""
 
     def __init__(self, store: Store, path: str) -> None:
-        self._store, self._path, self._position = store, path, 0
+        self._store = store
+        self._path = path
+        self._position = 0
         self._stream: NativeFile | None = store.retry(lambda: store.open_once(path, seekable=False), path)
         self.closed = False
 

@@ -158,15 +158,18 @@ def _plain(view: Any) -> Any:
 
 
 def _rebuild_dictionary(array: Any) -> Any:
-    indices, dictionary = _trim(array.indices), _compact(array.dictionary)
-    own, entries = indices.nbytes, dictionary.get_total_buffer_size()
+    indices = _trim(array.indices)
+    dictionary = _compact(array.dictionary)
+    own = indices.nbytes
+    entries = dictionary.get_total_buffer_size()
     # An ordered dictionary stays whole, because slices with different entries could not be compared or joined in the right order.
     if not array.type.ordered and _is_wasteful(own + entries, own, _DICTIONARY_SLACK):
         used = indices.unique().drop_null().sort()
         if len(used) < len(dictionary):
             kept = _compact(_take(dictionary, used))
             if _is_wasteful(own + entries, own + kept.get_total_buffer_size(), _DICTIONARY_SLACK):
-                indices, dictionary = _compute("index_in", indices, used).cast(indices.type), kept
+                indices = _compute("index_in", indices, used).cast(indices.type)
+                dictionary = kept
     return pa.DictionaryArray.from_arrays(indices, dictionary, ordered=array.type.ordered, safe=False)
 
 
@@ -188,7 +191,8 @@ def _take(array: Any, indices: Any) -> Any:
 
 
 def _rebuild_runs(array: Any) -> Any:
-    first, count = array.find_physical_offset(), array.find_physical_length()
+    first = array.find_physical_offset()
+    count = array.find_physical_length()
     ends = _compute("subtract", array.run_ends.slice(first, count), array.offset)
     ends = _compute("min_element_wise", ends, len(array)).cast(array.type.run_end_type)
     return pa.RunEndEncodedArray.from_arrays(ends, _compact(array.values.slice(first, count)), array.type)

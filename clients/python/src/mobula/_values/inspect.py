@@ -102,7 +102,9 @@ def find(obj: object, failure: Callable[[object], BaseException | None]) -> tupl
 
     `failure` says why a part cannot be pickled, or None. What cannot be pickled only as a whole is found itself.
     """
-    path, tried, seen = "", 0, {id(obj)}
+    path = ""
+    tried = 0
+    seen = {id(obj)}
     while True:
         for step, part in _safely(parts(obj)):
             tried += 1
@@ -110,7 +112,8 @@ def find(obj: object, failure: Callable[[object], BaseException | None]) -> tupl
                 return path, obj
             if id(part) not in seen and failure(part) is not None:
                 seen.add(id(part))
-                path, obj = path + step, part
+                path = path + step
+                obj = part
                 break
         else:
             return path, obj

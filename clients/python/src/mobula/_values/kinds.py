@@ -8,7 +8,12 @@ from typing import Any
 from mobula._values.msgpack import forms
 from mobula._values.msgpack.writer import plain_dtype
 
-ATOM, TEXT, BYTES, FLAT, ARRAY, REF = 1, 2, 3, 4, 5, 6
+ATOM = 1
+TEXT = 2
+BYTES = 3
+FLAT = 4
+ARRAY = 5
+REF = 6
 """Kinds of values; 0 is for all others."""
 
 KINDS: dict[type, int] = {

@@ -6,7 +6,9 @@ from typing import NamedTuple
 
 from mobula._values.msgpack import Buffer
 
-MSGPACK, PICKLE5, ERROR = 1, 2, 3
+MSGPACK = 1
+PICKLE5 = 2
+ERROR = 3
 """Formats of a value, as ValueFormat numbers them."""
 
 ID_BYTES = 20

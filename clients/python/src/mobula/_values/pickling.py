@@ -238,7 +238,8 @@ def _dump_class(obj: object, class_pickles: dict[int, bytes]) -> bytes:
 
 
 def pack_pickle(value: object, what: str, names: Sequence[str] = (), separate_classes: bool = True) -> Packed:
-    frame, outer = Frame(), local.packing
+    frame = Frame()
+    outer = local.packing
     local.packing = frame
     pickled: list[pickle.PickleBuffer] = []
     try:
@@ -309,7 +310,8 @@ def _place(path: str, value: object, what: str, names: Sequence[str]) -> str:
 
 def try_dumps(value: object) -> BaseException | None:
     """Return why a value cannot be pickled, or None."""
-    frame, outer = Frame(), local.packing
+    frame = Frame()
+    outer = local.packing
     local.packing = frame
     try:
         dumps(value, [])

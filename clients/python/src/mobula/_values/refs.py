@@ -57,7 +57,8 @@ def ref_hooks(
 
 def session_hooks(many_from_wire: Callable[[Sequence[bytes]], list[Any]], keep: Callable[[bytes, object], None]) -> None:
     """Say how many refs at once enter a process, where that is cheaper than one by one, and how a process keeps one until its session ends."""
-    msgpack.HOOKS.many_from_wire, msgpack.HOOKS.keep = many_from_wire, keep
+    msgpack.HOOKS.many_from_wire = many_from_wire
+    msgpack.HOOKS.keep = keep
 
 
 def collect_ref(object_id: bytes, owner: object) -> int | bytes:

@@ -55,12 +55,15 @@ def _layout() -> _Layout | None:
     except (OSError, AttributeError):
         return None
     get_allocator.restype = ctypes.c_void_p
-    allocator, size = get_allocator(), 1237
-    ordinary, fixed = _bytes_of(torch.UntypedStorage(size, device="cpu")), _bytes_of(_fixed(memoryview(bytearray(size))))
+    allocator = get_allocator()
+    size = 1237
+    ordinary = _bytes_of(torch.UntypedStorage(size, device="cpu"))
+    fixed = _bytes_of(_fixed(memoryview(bytearray(size))))
     words = memoryview(ordinary).cast("Q").tolist()
     if words.count(size) != 1 or words.count(allocator) != 1:
         return None
-    flags, pointer = (words.index(size) + 1) * _WORD, words.index(allocator) * _WORD
+    flags = (words.index(size) + 1) * _WORD
+    pointer = words.index(allocator) * _WORD
     resizable = flags + 1  # the first flag says whether the size is symbolic
     is_expected = (
         flags < pointer and ordinary[flags : flags + 3] == b"\0\1\0" and not any(fixed[flags : flags + 3] + fixed[pointer : pointer + _WORD])

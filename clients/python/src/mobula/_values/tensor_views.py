@@ -59,7 +59,8 @@ def storage_for(known: list[Shared], create: Callable[[], Any], dtype: str, offs
 def _range_of(offset: int, shape: tuple[int, ...], strides: tuple[int, ...]) -> _Range:
     steps = sorted((stride, size) for size, stride in zip(shape, strides, strict=True) if size > 1)
     spans = [stride * (size - 1) for stride, size in steps]
-    period, width = steps[-1][0] if steps else 0, 1 + sum(spans[:-1])
+    period = steps[-1][0] if steps else 0
+    width = 1 + sum(spans[:-1])
     if width < period and offset % period + width <= period:  # some columns of a tensor
         return _Range(period, offset % period, offset % period + width)
     return _Range(0, offset, offset + 1 + sum(spans))

@@ -142,7 +142,8 @@ class Conn(Pipe):
 
     def next_frame(self) -> tuple[int, bytes] | None:
         """Returns kind and payload of the next frame in data, for handshakes; None when there is no whole one."""
-        data, at = self.data, self.at
+        data = self.data
+        at = self.at
         if len(data) - at < HEADER_SIZE:
             return None
         size, kind, zero = HEADER.unpack_from(data, at)
@@ -157,7 +158,8 @@ class Conn(Pipe):
     # --- writing ----------------------------------------------------------------------------------------------------------------
     def append_file(self, kind: int, payload: bytes, fd: int) -> None:
         """Appends a frame with a descriptor beside it, which is duplicated. Needs the lock."""
-        data, at = frame(kind, payload), len(self.out)
+        data = frame(kind, payload)
+        at = len(self.out)
         copy = os.dup(fd)
         self._files_out, self.out = [*self._files_out, (at, copy)], [*self.out, data]
 
@@ -190,10 +192,12 @@ class Conn(Pipe):
         if self._tail is not None:
             return True
         with self._lock:
-            out, files = self.out, self._files_out
+            out = self.out
+            files = self._files_out
             if not out:
                 return False
-            count, fd = len(out), None
+            count = len(out)
+            fd = None
             if files:
                 count, fd = (1, files[0][1]) if files[0][0] == 0 else (files[0][0], None)
             tail, out = memoryview(b"".join(out[:count])), out[count:]
@@ -220,7 +224,8 @@ class Conn(Pipe):
         self._note_sent()
 
     def _note_sent(self) -> None:
-        tail, fd = self._tail, self._tail_file
+        tail = self._tail
+        fd = self._tail_file
         if tail is not None:
             rest = tail[self._sent[0] :]
             self._tail, self._tail_file = rest if len(rest) else None, None

@@ -23,7 +23,10 @@ class _InterruptSafeLock:
 
     def __init__(self) -> None:
         lock = threading.Lock()
-        self.acquire, self.release, self.locked, self.__exit__ = lock.acquire, lock.release, lock.locked, lock.__exit__
+        self.acquire = lock.acquire
+        self.release = lock.release
+        self.locked = lock.locked
+        self.__exit__ = lock.__exit__
         self._acquisitions = iter(lock.acquire, False)
 
     def __enter__(self) -> None:

@@ -36,7 +36,8 @@ class Poller:
         import ctypes
         import select
 
-        self._new_poll, self._readable = select.poll, select.POLLIN
+        self._new_poll = select.poll
+        self._readable = select.POLLIN
         self._yield_core: Callable[[], int] = ctypes.CDLL(None).sched_yield  # in Python 3.11, os.sched_yield keeps the interpreter lock
         self._began = 0
         self._was_short = False
@@ -71,7 +72,8 @@ class Poller:
         watched.register(fd, self._readable)
         if watched.poll(0):
             return True  # the reader would not have slept, so polling has saved nothing
-        ready, limit = False, self._began + POLL_NS
+        ready = False
+        limit = self._began + POLL_NS
         while not ready and monotonic_ns() < limit:
             self._yield_core()
             ready = bool(watched.poll(0))

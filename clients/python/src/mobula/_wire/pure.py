@@ -33,7 +33,8 @@ _BURST_FREE = 2
 """The first frames of a burst are written immediately, so that the peer can start to work."""
 _BURST_EVERY = 32
 """Later in a burst, this many frames are written together."""
-_DEFER_SECONDS, _DEFER_QUEUED_SECONDS = 0.001, 0.004
+_DEFER_SECONDS = 0.001
+_DEFER_QUEUED_SECONDS = 0.004
 """How long a frame of a burst may wait for later frames. The longer time applies to a worker that has more tasks queued."""
 _RELEASES = 64
 """When this many releases are pending, the next submit sends them."""
@@ -164,7 +165,8 @@ class Core:
                 sequence = varint(self._sequence + 1)
                 size = len(fields) + len(sequence) + 19
             data = _SUBMIT % (_header(size, SUBMIT, 0), sequence, task_id, fields)
-            conn, length = self._conn, len(data)
+            conn = self._conn
+            length = len(data)
             self._values[oid] = None
             self._sequence = number = self._sequence + 1
             self._pending[number] = oid
@@ -205,9 +207,12 @@ class Core:
     def _dispatch(self) -> None:
         """Handles all complete frames that were received. Only the leader calls it. Needs the lock."""
         conn = self._conn
-        data, at = conn.data, conn.at
+        data = conn.data
+        at = conn.at
         end = len(data)
-        values, pending, parked = self._values, self._pending, self._parked
+        values = self._values
+        pending = self._pending
+        parked = self._parked
         consumed = 0
         try:
             while True:
@@ -229,7 +234,8 @@ class Core:
                 # The fields come in ascending order: sequence, index, value, size.
                 b = data[start + 1]
                 start += 2
-                sequence, shift = b & 127, 7
+                sequence = b & 127
+                shift = 7
                 while True:
                     if b < 128:
                         break
@@ -297,7 +303,8 @@ class Core:
 
         It returns immediately if another thread is reading, or if the outcome must be requested first.
         """
-        values, me = self._values, object()
+        values = self._values
+        me = object()
         self._burst = 0  # Calls that are made one at a time are no burst, however fast they are.
         try:
             with self._lock:

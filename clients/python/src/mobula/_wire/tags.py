@@ -17,22 +17,41 @@ TASK_ID = b"\x10"
 OBJECT_ID = b"\x14"
 """The length of an id, which follows the tag of its field."""
 
-VALUE_FORMAT, VALUE_META, VALUE_BUFFERS, VALUE_REFS = _number(1), _bytes(2), _bytes(3), _bytes(4)
+VALUE_FORMAT = _number(1)
+VALUE_META = _bytes(2)
+VALUE_BUFFERS = _bytes(3)
+VALUE_REFS = _bytes(4)
 
-SUBMIT_SEQUENCE, SUBMIT_TASK_ID, SUBMIT_TEMPLATE, SUBMIT_ARGS = _number(1), _bytes(2), _number(3), _bytes(4)
-SUBMIT_ACTOR_ID, SUBMIT_CALL_SITE, SUBMIT_PARENT = _bytes(6), _number(10), _number(11)
+SUBMIT_SEQUENCE = _number(1)
+SUBMIT_TASK_ID = _bytes(2)
+SUBMIT_TEMPLATE = _number(3)
+SUBMIT_ARGS = _bytes(4)
+SUBMIT_ACTOR_ID = _bytes(6)
+SUBMIT_CALL_SITE = _number(10)
+SUBMIT_PARENT = _number(11)
 SUBMIT_NAME = b"\xaa\x01"  # the tag of field 21 has two bytes
 
-PUT_OBJECT_ID, PUT_VALUE, PUT_CALL_SITE = _bytes(1), _bytes(2), _number(3)
+PUT_OBJECT_ID = _bytes(1)
+PUT_VALUE = _bytes(2)
+PUT_CALL_SITE = _number(3)
 
-DONE_HANDLE, DONE_RESULTS, DONE_FAILED, DONE_RUN_NS = _number(1), _bytes(2), _number(3), _number(4)
-DONE_EXIT_ACTOR, DONE_ERROR_NAMES, DONE_EXIT_WORKER = _number(5), _bytes(6), _number(7)
+DONE_HANDLE = _number(1)
+DONE_RESULTS = _bytes(2)
+DONE_FAILED = _number(3)
+DONE_RUN_NS = _number(4)
+DONE_EXIT_ACTOR = _number(5)
+DONE_ERROR_NAMES = _bytes(6)
+DONE_EXIT_WORKER = _number(7)
 
-YIELD_HANDLE, YIELD_INDEX, YIELD_VALUE = _number(1), _number(2), _bytes(3)
+YIELD_HANDLE = _number(1)
+YIELD_INDEX = _number(2)
+YIELD_VALUE = _bytes(3)
 
 TEMPLATE_ID = _number(1)
 
-BLOCKED_HANDLE, BLOCKED_ASKED, BLOCKED_ROOM = _number(1), _bytes(4), _number(5)
+BLOCKED_HANDLE = _number(1)
+BLOCKED_ASKED = _bytes(4)
+BLOCKED_ROOM = _number(5)
 UNBLOCKED_HANDLE = _number(1)
 
 OBJECT_IDS = _bytes(1)

@@ -17,7 +17,8 @@ def iterate(items: AsyncGeneratorType[Any, None]) -> Iterator[Any]:
     A cancellation raises KeyboardInterrupt only in the generator's code. Inside the event loop, the interrupt could lose a callback, and the
     generator's clean-up would never run. There the step's asyncio task is cancelled instead.
     """
-    worker, end = process.worker, object()
+    worker = process.worker
+    end = object()
     step: asyncio.Task[Any] | None = None
     cancelled = False
 

@@ -18,7 +18,8 @@ DRAIN_SECONDS = 30.0
 """How long running calls may take after SIGTERM."""
 _STOP_SECONDS = 10.0
 """How long the process waits for the node to stop it after an exit outside of a call. A node of an earlier version ignores such an exit."""
-_PAUSE_MIN, _PAUSE_MAX = 0.001, 0.05
+_PAUSE_MIN = 0.001
+_PAUSE_MAX = 0.05
 
 
 class Ending:

@@ -86,7 +86,8 @@ def _without_cuda(attempts: list[str]) -> Iterator[None]:
         attempts.append(" at ".join([_STARTS_CUDA, *(f"{frame.filename}:{frame.lineno}" for frame in caller)]))
         raise RuntimeError("a zygote must not start CUDA")
 
-    native, cuda = sys.modules.get("torch._C"), sys.modules.get("torch.cuda")
+    native = sys.modules.get("torch._C")
+    cuda = sys.modules.get("torch.cuda")
     with contextlib.ExitStack() as restore:
         for module, name in ((native, "_cuda_getDeviceCount"), (cuda, "_raw_device_count_nvml"), (native, "_cuda_init")):
             if (original := getattr(module, name, None)) is not None:

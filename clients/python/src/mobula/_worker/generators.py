@@ -23,7 +23,8 @@ def recording() -> Iterator[None]:
     import random
 
     module: Any = random
-    seed, urandom = module.Random.seed, module._urandom
+    seed = module.Random.seed
+    urandom = module._urandom
     entropy: set[int] = set()
     active = True
 

@@ -11,8 +11,10 @@ from functools import cache
 
 from mobula._session.store.memory import libc
 
-_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
-_BLOCK_MAX, _FREE_MAX = 32 << 20, 64 << 20
+_M_TRIM_THRESHOLD = -1
+_M_MMAP_THRESHOLD = -3
+_BLOCK_MAX = 32 << 20
+_FREE_MAX = 64 << 20
 """The largest block in the heap, and the most free bytes at its end. Both are the highest values that glibc chooses by itself."""
 _SETTINGS = ("MALLOC_TRIM_THRESHOLD_", "MALLOC_MMAP_THRESHOLD_", "MALLOC_TOP_PAD_", "MALLOC_MMAP_MAX_")
 

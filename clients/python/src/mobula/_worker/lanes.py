@@ -63,7 +63,8 @@ class Threads:
             threading.Thread(target=self._serve, args=(group,), name=f"mobula-{group or 'actor'}-{number}", daemon=True).start()
 
     def _serve(self, group: str) -> None:
-        calls, worker = self._calls[group], self._worker
+        calls = self._calls[group]
+        worker = self._worker
         while True:
             with self._lock:
                 while not calls or (task := worker.enter(calls[0])) is None:

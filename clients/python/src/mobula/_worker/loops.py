@@ -153,7 +153,8 @@ class _Reader:
 
     async def serve(self) -> None:
         """Returns when the node has sent Exit. Raises SessionLost."""
-        session, loop = self._worker.session, self._calls.loop
+        session = self._worker.session
+        loop = self._calls.loop
         self._worker.work.on_execute(self._arrived)
         # uvloop makes a watched descriptor non-blocking, but other readers need a blocking socket. So the loop watches an epoll or a kqueue instead.
         watcher = selectors.DefaultSelector()

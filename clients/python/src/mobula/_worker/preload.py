@@ -163,7 +163,8 @@ def idly(run: Callable[[], None]) -> bool:
         run()
 
     thread = threading.Thread(target=body, daemon=True)
-    began, asleep = time.process_time(), 0.0
+    began = time.process_time()
+    asleep = 0.0
     thread.start()
     while thread.is_alive():
         thread.join(_TICK)

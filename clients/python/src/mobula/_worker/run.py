@@ -147,7 +147,8 @@ def _resolve(s: Session, execute: session_pb2.Execute, args: list[Any]) -> list[
     typed: list[int] = []
     got: dict[bytes, Stored] = {}
     for r in execute.resolved:
-        position, encoded = r.position, r.value
+        position = r.position
+        encoded = r.value
         if args[position]:
             typed.append(position)
         if not encoded and not got:
@@ -248,7 +249,8 @@ def _pack_item_error(e: Exception, entry: Entry, execute: session_pb2.Execute, a
     """Packs a generator's exception that becomes a result. The task does not fail, so the debugging hooks are called here."""
     parts = Parts()
     error = pack_error(e, entry, execute, None, actor_repr, parts)
-    task, debug = current.get(), getattr(process.worker, "debug", None)
+    task = current.get()
+    debug = getattr(process.worker, "debug", None)
     return parts.value(error if task is None or debug is None else debug.failed(task, entry, e, error))
 
 
@@ -266,7 +268,8 @@ adapt_stream: Callable[[Iterable[Any]], Iterable[Any]] = iter
 
 def _stream(s: Session, entry: Entry, value: Any, execute: session_pb2.Execute) -> int:
     """Streams the items of a generator, and returns their number."""
-    items, index = s.work.items, 0
+    items = s.work.items
+    index = 0
     try:
         for item in adapt_stream(value):
             items.poll()
@@ -291,7 +294,8 @@ async def stream_async(s: Session, entry: Entry, value: AsyncIterator[Any], exec
     import asyncio
 
     loop = asyncio.get_running_loop()
-    items, index = s.work.items, 0
+    items = s.work.items
+    index = 0
     try:
         async for item in value:
             if items.reader_left(execute):
@@ -320,7 +324,8 @@ class StreamWriter:
     def __init__(self) -> None:
         task = current.get()
         assert task is not None and process.session is not None
-        self._session, self._task = process.session, task
+        self._session = process.session
+        self._task = task
         self.items = 0
 
     async def give(self, item: object, *, ending: bool = False) -> None:
@@ -333,7 +338,9 @@ class StreamWriter:
     async def _wait_for_room(self) -> None:
         import asyncio
 
-        items, execute, ahead = self._session.work.items, self._task.execute, self._task.template.options.generator_backpressure
+        items = self._session.work.items
+        execute = self._task.execute
+        ahead = self._task.template.options.generator_backpressure
         await asyncio.sleep(0)  # a producer that never waits must not starve other calls, and must be cancellable
         while True:
             index = self.items + 1

@@ -104,7 +104,8 @@ def current_frames() -> dict[int, FrameType]:
 def snapshot(worker: Worker) -> dict[str, Any]:
     """Returns the stacks of all other threads, and of the suspended calls of an async actor."""
     began = time.thread_time_ns()
-    frames, calls = current_frames(), worker.work.running.copy()
+    frames = current_frames()
+    calls = worker.work.running.copy()
     names = {thread.ident: thread.name for thread in threading._active.copy().values()}  # type: ignore[attr-defined]  # enumerate takes a lock
     main = threading.main_thread().ident or 0
     suspended: list[tuple[session_pb2.Execute, Any]] = []

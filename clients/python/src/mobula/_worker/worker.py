@@ -90,7 +90,9 @@ class Worker:
 
     def run(self) -> int:
         """Runs tasks until the node sends Exit, and returns the exit status of the process."""
-        work, execute, end = self.work, session_pb2.Execute, session_pb2.Exit
+        work = self.work
+        execute = session_pb2.Execute
+        end = session_pb2.Exit
         while True:
             message = work.next_execute()
             if type(message) is execute:
@@ -226,7 +228,9 @@ class Worker:
 
     def execute(self, execute: session_pb2.Execute, task: Task | None = None) -> None:
         """Runs one task on the calling thread and sends its outcome. On any thread but the main thread, the task must already be registered."""
-        work, number, thread = self.work, execute.template, _thread.get_ident()
+        work = self.work
+        number = execute.template
+        thread = _thread.get_ident()
         if task is None:
             task = Task(execute, work.templates[number])
             self.tasks[task.handle] = task

@@ -50,7 +50,8 @@ def _has_failed(directory: Location) -> bool:
     """Reports whether a run ended with an error. Experiments of earlier versions kept ERROR_PICKLE after a retry, so the journal is asked too."""
     if not (directory / ERROR_PICKLE).is_file():
         return False
-    trial_id, status = None, "ERROR"
+    trial_id = None
+    status = "ERROR"
     for event in read_lines(directory.parent / JOURNAL_FILE):
         if event.get("directory") == directory.name:
             trial_id = event.get("id")
@@ -93,7 +94,8 @@ class Result:
         It may read a pickle, so the directory must be trusted. Raises FileNotFoundError if it has no results and no error.
         """
         location = locate(path, storage_filesystem)
-        rows, failed = list(read_lines(location / RESULT_FILE)), _has_failed(location)
+        rows = list(read_lines(location / RESULT_FILE))
+        failed = _has_failed(location)
         if not (rows or failed):
             raise FileNotFoundError(f"{location} is not the directory of a run: it has no results in {RESULT_FILE}")
         error = read_error(location, RuntimeError(f"the run in {location} has failed, and its exception cannot be read")) if failed else None

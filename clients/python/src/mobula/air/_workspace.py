@@ -31,7 +31,8 @@ class Workspace:
         self.directory = tempfile.mkdtemp(prefix="mobula_run_") if location.remote else location.path
         self._period_s = (sync or SyncConfig()).sync_period
         self._uploaded: dict[str, tuple[int, int] | None] = {}  # the size and modification time of each file when it was uploaded
-        self._uploaded_at, self._idle_s = -math.inf, 0.0
+        self._uploaded_at = -math.inf
+        self._idle_s = 0.0
         self._failing = False
         self.checkpoint_names: set[str] = set()
         """Directories of these names are not uploaded. A program may write its checkpoints here, and they must not replace the stored ones."""
@@ -81,7 +82,8 @@ class Workspace:
         return True
 
     def _upload_file(self, name: str) -> None:
-        path, now = Path(self.directory, name), time.time_ns()
+        path = Path(self.directory, name)
+        now = time.time_ns()
         try:
             status = path.stat()
             version = status.st_size, status.st_mtime_ns

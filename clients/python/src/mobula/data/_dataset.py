@@ -44,7 +44,8 @@ class Dataset(Writing):
 
     def _keep(self, plan: Stored) -> MaterializedDataset:
         kept = MaterializedDataset(plan, self.context)
-        kept._stats, kept._name = self._stats, self.name
+        kept._stats = self._stats
+        kept._name = self.name
         return kept
 
     def _call(self, function: Function, step: Step) -> Dataset:
@@ -255,7 +256,8 @@ class Dataset(Writing):
         ``condition`` names further columns that must be equal, as in ``col("a") == col("b")``. ``validate_schemas`` checks the keys at once.
         """
         check_count("num_partitions", num_partitions)
-        left, right = Order(column_names("on", on), by_value=True), Order(column_names("right_on", right_on or on), by_value=True)
+        left = Order(column_names("on", on), by_value=True)
+        right = Order(column_names("right_on", right_on or on), by_value=True)
         sources = list(zip(_plans("join", self, ds), (left, right), strict=True))
         join = Join(join_type, left, right, left_suffix or "", right_suffix or "", () if condition is None else condition._equal_columns())
         for side, keys in ((self, left), (ds, right)) if validate_schemas else ():
@@ -308,7 +310,8 @@ class Dataset(Writing):
         column.
         """
         kept = (self.random_shuffle(seed=seed) if shuffle else self).materialize()
-        rows, is_fraction = kept.count(), isinstance(test_size, float)
+        rows = kept.count()
+        is_fraction = isinstance(test_size, float)
         if not 0 < test_size < (1 if is_fraction else rows):
             raise ValueError(f"test_size must be a fraction between 0 and 1, or a number of rows between 0 and {rows}, not {test_size}")
         if stratify is not None:
@@ -344,7 +347,8 @@ class Dataset(Writing):
         raise NotImplementedError("the number of blocks is known when the plan has run: call materialize().num_blocks()")
 
     def __repr__(self) -> str:
-        rows, schema = self._plan.rows(), self.schema(fetch_if_missing=False)
+        rows = self._plan.rows()
+        schema = self.schema(fetch_if_missing=False)
         fields = "?" if schema is None else "{" + ", ".join(f"{field.name}: {field.type}" for field in schema.base_schema) + "}"
         return f"{type(self).__name__}(num_rows={'?' if rows is None else rows}, schema={fields})"
 

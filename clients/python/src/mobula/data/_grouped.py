@@ -29,7 +29,9 @@ class GroupedData:
     """The result of `Dataset.groupby`. Results are sorted by key. Without ``on``, a method aggregates all columns except the keys."""
 
     def __init__(self, dataset: Dataset, keys: Sequence[str], partitions: int | None) -> None:
-        self._dataset, self._keys, self._partitions = dataset, keys, partitions
+        self._dataset = dataset
+        self._keys = keys
+        self._partitions = partitions
 
     def aggregate(self, *aggs: Aggregation) -> Dataset:
         """Returns one row for each group: its keys, and a column for each aggregation."""
@@ -41,7 +43,8 @@ class GroupedData:
         """Like `Dataset.map_batches`, with each group as one batch. A group must fit in a worker's memory. By default the batch is a DataFrame."""
         check_format(batch_format)
         batch_format = "pandas" if batch_format == "default" else batch_format
-        function, order = Function("map_groups", fn, options), Order(self._keys)
+        function = Function("map_groups", fn, options)
+        order = Order(self._keys)
         grouped = ByKey("GroupBy", [(self._dataset._plan, order)], order.sort, self._partitions)
         step = function.step(functions.map_groups, self._keys, batch_format, not zero_copy_batch, unit="task")
         return self._dataset._derive(Map(grouped, [step, RESIZE], function.compute, whole=True))
@@ -50,7 +53,8 @@ class GroupedData:
         """Like `Dataset.with_column`, except that a ``udf`` in the expression gets the rows of one group at a time."""
         if not isinstance(expr, Expr):
             raise TypeError(f'column {column_name!r} needs an expression such as col("a") + 1, not {expr!r}; map_groups takes a function')
-        name, assign = f"WithColumns({column_name})", partial(operations.assign, {column_name: expr})
+        name = f"WithColumns({column_name})"
+        assign = partial(operations.assign, {column_name: expr})
         return self._dataset._derive(evaluated(self._dataset._plan, name, assign, expr._needs, options, Order(self._keys), self._partitions))
 
     def _each(self, on: Columns, make: Callable[[str], Aggregation]) -> Dataset:

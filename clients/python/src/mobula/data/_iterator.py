@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 
 _EPOCHS_MAX = 4
 """How many epochs are kept for readers that lag."""
-_ROUNDS_AHEAD, _LAG_WAIT_S = 4, 1.0
+_ROUNDS_AHEAD = 4
+_LAG_WAIT_S = 1.0
 """A reader that is so many rounds ahead of another waits for it before the next. Not for long: one thread may be both."""
 
 
@@ -61,7 +62,8 @@ class _Share(DataIterator):
 
     def __init__(self, dataset: Dataset, coordinator: Any, reader: int) -> None:
         super().__init__(dataset)
-        self._coordinator, self._reader = coordinator, reader
+        self._coordinator = coordinator
+        self._reader = reader
 
     def _parts(self) -> Generator[Part, None, None]:
         epoch = mobula.get(self._coordinator.begin.remote(self._reader))
@@ -99,7 +101,8 @@ def _rounds(dataset: Dataset, readers: int, equal: bool) -> Generator[list[list[
 
 def _deal(held: list[Part], readers: int) -> Iterator[list[list[Part]]]:
     """Yields one round if there are rows for it, and leaves the rest in the list."""
-    each, slicer = count_rows(held) // readers, Slicer(held.copy())
+    each = count_rows(held) // readers
+    slicer = Slicer(held.copy())
     dealt = [slicer.take(each) for _ in range(readers)]
     held[:] = slicer.take(readers)
     if each:
@@ -140,13 +143,16 @@ class _Epoch:
         return {reader for reader in self._reading if len(self._queues.get(reader, ())) >= _ROUNDS_AHEAD}
 
     def _deal(self) -> None:
-        dealt, failure = None, None
+        dealt = None
+        failure = None
         try:
             dealt = next(self._rounds, None)
         except Exception as error:
             failure = error
         with self._guard:
-            self._dealing, self._ended, self._error = False, dealt is None, failure
+            self._dealing = False
+            self._ended = dealt is None
+            self._error = failure
             if dealt is not None:
                 for reader, queue in self._queues.items():
                     queue.append(dealt[reader])
@@ -163,7 +169,8 @@ class _SplitCoordinator:
     """The actor that runs a dataset for several readers. The n-th pass of each belongs to the same run, whenever it begins."""
 
     def __init__(self, dataset: Dataset, readers: int, equal: bool) -> None:
-        self._dataset, self._equal = dataset, equal
+        self._dataset = dataset
+        self._equal = equal
         self._lock = threading.Lock()  # guards the rest
         self._epochs: dict[int, _Epoch] = {}  # to drop one ends its run
         self._current = [-1] * readers  # the epoch of each reader

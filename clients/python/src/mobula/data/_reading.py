@@ -188,10 +188,12 @@ class _OwnSource(Source):
     repeatable = False
 
     def __init__(self, datasource: Datasource) -> None:
-        self.name, self._datasource = f"Read{datasource.get_name()}", datasource
+        self.name = f"Read{datasource.get_name()}"
+        self._datasource = datasource
         self._files: Files | None = getattr(datasource, "_found_files", None)
         self.varies = self._files is not None and self._files.order_varies
-        offered, taken = {"per_task_row_limit": None, "data_context": DataContext.get_current().copy()}, read_signature(datasource.get_read_tasks)
+        offered = {"per_task_row_limit": None, "data_context": DataContext.get_current().copy()}
+        taken = read_signature(datasource.get_read_tasks)
         self._keywords = {name: value for name, value in offered.items() if name in taken.parameters}
 
     def definition(self) -> Definition | None:
@@ -228,7 +230,9 @@ class _Range(Source):
 
     def __init__(self, count: int, column: str, shape: tuple[int, ...]) -> None:
         check_count("n", count, 0)
-        self._count, self._column, self._shape = int(count), column, shape
+        self._count = int(count)
+        self._column = column
+        self._shape = shape
 
     def _block(self, start: int, stop: int) -> Block:
         numbers = np.arange(start, stop).reshape(-1, *[1] * len(self._shape))

@@ -60,7 +60,8 @@ class Results(Iteration):
         run = Run(self.context, [(node.name, node.compute) for node in plan.walk()])
         if plan.inputs or isinstance(plan, Read):  # to read stored blocks leaves the figures of the run that made them
             self._stats = run.stats
-        run.progress.name, run.progress.last_node = self._name, plan
+        run.progress.name = self._name
+        run.progress.last_node = plan
         try:
             yield run
         except BaseException as error:

@@ -170,7 +170,8 @@ class Settings:
         raise unsupported(f"{self._OWNER}.{name}", error=AttributeError)
 
     def __setattr__(self, name: str, value: object) -> None:
-        fixed, fields = FIXED_SETTINGS[self._OWNER], self.__dataclass_fields__
+        fixed = FIXED_SETTINGS[self._OWNER]
+        fields = self.__dataclass_fields__
         if name in fixed:
             if value not in fixed[name]:
                 raise unsupported(f"{self._OWNER}.{name} = {value!r}")

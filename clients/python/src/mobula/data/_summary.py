@@ -21,7 +21,9 @@ class DatasetSummary:
     """Statistics of the ``columns`` of a dataset, whose Arrow schema is ``dataset_schema``."""
 
     def __init__(self, dataset_schema: pa.Schema, statistics: Mapping[str, Mapping[str, object]]) -> None:
-        self.dataset_schema, self.columns, self._statistics = dataset_schema, list(statistics), statistics
+        self.dataset_schema = dataset_schema
+        self.columns = list(statistics)
+        self._statistics = statistics
 
     def to_pandas(self) -> pd.DataFrame:
         """Returns one row for each statistic, with its name in the column "statistic". Rows and columns are sorted by name."""

@@ -214,7 +214,8 @@ def _write(sink: Datasink[T], blocks: Iterable[Block], context: TaskContext) -> 
     def counted(block: Block) -> Block:
         nonlocal rows, size
         block = sink.storable(block) if type(sink) is FileSink else block
-        rows, size = rows + len(block), size + block.nbytes
+        rows = rows + len(block)
+        size = size + block.nbytes
         if (schema := BlockSchema(block.schema, tables.null_columns(block))) not in schemas:
             schemas.append(schema)
         return block

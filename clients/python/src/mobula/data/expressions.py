@@ -100,7 +100,8 @@ def _division(symbol: str, kernel: Callable[[Column, Column], Column], reflected
 
 def _divide_alike(text: str, kernel: Callable[[Column, Column], Column], left: Column, right: Column) -> Column:
     """Divides, and has the run fail if one block was rounded as integers are while another has floats."""
-    result, choices = kernel(left, right), evaluation.choices.get()
+    result = kernel(left, right)
+    choices = evaluation.choices.get()
     if choices is None or isinstance(result, pa.Scalar) or result.null_count == len(result):
         return result
     if not pa.types.is_integer(result.type):
@@ -158,7 +159,8 @@ def _is_in(values: Column, members: Column) -> Column:
     return pc.is_in(normalized(values.cast(members.type) if pa.types.is_null(values.type) else values), normalized(members))
 
 
-_and, _or = functools.partial(_logical, "and_kleene"), functools.partial(_logical, "or_kleene")
+_and = functools.partial(_logical, "and_kleene")
+_or = functools.partial(_logical, "or_kleene")
 
 
 @refuse_attributes("data_type expand_projection get_type is_idempotent nullable structurally_equals to_field to_pyarrow")
@@ -168,7 +170,9 @@ class Expr:
     def __init__(
         self, text: builtins.str, value: Callable[[Block], Column], name: builtins.str | None = None, *, needs: Sequence[Dependency] = ()
     ) -> None:
-        self._text, self._value, self._needs = text, value, needs
+        self._text = text
+        self._value = value
+        self._needs = needs
         self.name = name or text
         self._operation: tuple[builtins.str, object, object] | None = None  # the symbol and the operands, if an operator has built it
 
@@ -196,15 +200,24 @@ class Expr:
     def __bool__(self) -> NoReturn:
         raise TypeError("an expression is neither true nor false: write &, | and ~ for and, or and not, with each comparison in parentheses")
 
-    __add__, __radd__ = _operator("+", _add), _operator("+", _add, True)
-    __sub__, __rsub__ = _operator("-", "subtract_checked"), _operator("-", "subtract_checked", True)
-    __mul__, __rmul__ = _operator("*", "multiply_checked"), _operator("*", "multiply_checked", True)
-    __truediv__, __rtruediv__ = _division("/", _divide), _division("/", _divide, True)
-    __floordiv__, __rfloordiv__ = _division("//", _floor_divide), _division("//", _floor_divide, True)
-    __mod__, __rmod__ = _division("%", _remainder), _division("%", _remainder, True)
-    __and__, __or__ = _operator("&", _and), _operator("|", _or)
-    __lt__, __le__ = _comparison("<", "less"), _comparison("<=", "less_equal")
-    __gt__, __ge__ = _comparison(">", "greater"), _comparison(">=", "greater_equal")
+    __add__ = _operator("+", _add)
+    __radd__ = _operator("+", _add, True)
+    __sub__ = _operator("-", "subtract_checked")
+    __rsub__ = _operator("-", "subtract_checked", True)
+    __mul__ = _operator("*", "multiply_checked")
+    __rmul__ = _operator("*", "multiply_checked", True)
+    __truediv__ = _division("/", _divide)
+    __rtruediv__ = _division("/", _divide, True)
+    __floordiv__ = _division("//", _floor_divide)
+    __rfloordiv__ = _division("//", _floor_divide, True)
+    __mod__ = _division("%", _remainder)
+    __rmod__ = _division("%", _remainder, True)
+    __and__ = _operator("&", _and)
+    __or__ = _operator("|", _or)
+    __lt__ = _comparison("<", "less")
+    __le__ = _comparison("<=", "less_equal")
+    __gt__ = _comparison(">", "greater")
+    __ge__ = _comparison(">=", "greater_equal")
     __eq__, __ne__ = _operator("==", "equal"), _operator("!=", "not_equal")  # type: ignore[assignment]
     __pow__ = _operator("**", functools.partial(_checked, "power"))
     __invert__, is_null, is_not_null = map(_method, ("invert", "is_null", "is_valid"))
@@ -242,7 +255,8 @@ class Expr:
         """The absolute value. The arguments are passed to Arrow's function."""
         return _call(f"abs({self})", functools.partial(_checked, "abs"), [self], *args, **kwargs)
 
-    __neg__, __abs__ = negate, abs
+    __neg__ = negate
+    __abs__ = abs
 
     def is_in(self, values: Iterable[object]) -> Expr:
         """Whether the value is one of these."""

@@ -20,7 +20,8 @@ def main() -> int:
     parser.add_argument("modules", nargs="+", metavar="MODULE", help="the import name of a module, such as shop.prices")
     parser.add_argument("-o", dest="file", metavar="FILE.json", help="the file to write (default: standard output)")
     given = parser.parse_args()
-    schemas, lines = [], []
+    schemas = []
+    lines = []
     for name in given.modules:
         try:
             schemas.append(describe(name))

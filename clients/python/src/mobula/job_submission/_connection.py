@@ -46,14 +46,16 @@ class Connection:
         address = address or next(filter(None, map(os.environ.get, variables)), "auto")
         handlers: list[urllib.request.BaseHandler] = [_NoRedirects()]
         if address.startswith(("http://", "https://")):
-            self.url, token = address.rstrip("/"), _ray_token()
+            self.url = address.rstrip("/")
+            token = _ray_token()
             if address.startswith("https://"):
                 handlers.append(urllib.request.HTTPSHandler(context=_trusting(verify)))
         elif "://" in address:
             raise ValueError(f"{address} is not the address of a Jobs API: {_ADVICE}")
         else:
             access = _local_access(address)
-            self.url, token = access["url"], access["token"]
+            self.url = access["url"]
+            token = access["token"]
             handlers.append(urllib.request.ProxyHandler({}))
             if access.get("certificate"):
                 handlers.append(urllib.request.HTTPSHandler(context=_pinned(base64.b64decode(access["certificate"]))))
@@ -100,7 +102,8 @@ def _trusting(verify: str | bool) -> ssl.SSLContext:
         return ssl.create_default_context(capath=verify) if os.path.isdir(verify) else ssl.create_default_context(cafile=verify)
     context = ssl.create_default_context()
     if not verify:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
     return context
 
 

@@ -50,7 +50,8 @@ def _upload(connection: Connection, source: str, excludes: Sequence[str], *, is_
 
 def _pack(source: str, excludes: Sequence[str], *, is_module: bool) -> tuple[bytes, str]:
     """Returns the package of a path, and the extension of its name. The same files give the same bytes."""
-    name, extension = os.path.basename(source), os.path.splitext(source)[1]
+    name = os.path.basename(source)
+    extension = os.path.splitext(source)[1]
     if os.path.isdir(source):
         entries = snapshot.walk(source, excludes, gitignore=os.environ.get("RAY_RUNTIME_ENV_IGNORE_GITIGNORE") != "1")
         return _zip(source, entries, f"{name}/" if is_module else ""), ".zip"

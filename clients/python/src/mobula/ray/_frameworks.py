@@ -57,7 +57,8 @@ def internal_kv_get_gcs_client() -> object:
 
 def get_prometheus_filename(os_type: str | None = None, architecture: str | None = None, prometheus_version: str | None = None) -> tuple[str, str]:
     """Returns the name of a Prometheus archive, by default for this machine, and its version. Unlike in Ray, the default version is fixed."""
-    version, machine = prometheus_version or _PROMETHEUS_VERSION, platform.machine()
+    version = prometheus_version or _PROMETHEUS_VERSION
+    machine = platform.machine()
     architecture = architecture or {"x86_64": "amd64", "aarch64": "arm64"}.get(machine, machine)
     return f"prometheus-{version}.{os_type or platform.system().lower()}-{architecture}.tar.gz", version
 

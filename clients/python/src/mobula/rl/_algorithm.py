@@ -208,7 +208,8 @@ class Algorithm(Trainable):
         """
         self._announce("on_evaluate_start")
         self._apply_changes()
-        group, aggregator = self.eval_env_runner_group, MetricsAggregator(window=0, logged=self._evaluation_logger)
+        group = self.eval_env_runner_group
+        aggregator = MetricsAggregator(window=0, logged=self._evaluation_logger)
         differing = _scopes.differing(self.config, _for_evaluation(self.config))
         if ignored := [name for name in differing if name in _scopes.POLICY or name == "epsilon"]:
             raise unsupported(f"{' and '.join(ignored)} in evaluation_config", "evaluation uses the same policies as training")
@@ -291,7 +292,8 @@ class Algorithm(Trainable):
         }
 
     def _get_generators(self) -> State:
-        training, evaluation = self.env_runner_group.get_generators(), self.eval_env_runner_group.get_generators()
+        training = self.env_runner_group.get_generators()
+        evaluation = self.eval_env_runner_group.get_generators()
         return {"globals": get_globals(), "training": training, "evaluation": evaluation}
 
     def set_state(self, state: State) -> None:

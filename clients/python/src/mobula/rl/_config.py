@@ -111,7 +111,8 @@ class AlgorithmConfig:
         settings.update(settings.pop("multiagent", {}))
         shared = settings.pop("vf_share_layers", None)
         for name, value in self._canonical(settings).items():
-            old, new = getattr(self, name), vars(value) if isinstance(value, DefaultModelConfig) else value
+            old = getattr(self, name)
+            new = vars(value) if isinstance(value, DefaultModelConfig) else value
             merges = name in _MERGED and all(isinstance(side, dict) and "grid_search" not in side for side in (old, new))
             setattr(self, name, {**old, **new} if merges else new)
         if shared is not None:

@@ -14,10 +14,12 @@ from mobula.rl._types import Array, Schedule, Settings, State
 
 Config = TypeVar("Config", bound=AlgorithmConfig)
 
-_DECAY, _SQUARES_DECAY = 0.9, 0.999
+_DECAY = 0.9
+_SQUARES_DECAY = 0.999
 # The averages for a weight without gradient decay to subnormal floats, below 1e-38, with which processors are many times slower.
 # What is above _TINY at one sweep stays clear of them until the next: 0.9^256 is 2e-12.
-_TINY, _SWEEP_EVERY = 1e-24, 256
+_TINY = 1e-24
+_SWEEP_EVERY = 256
 
 
 def scheduled(schedule: Schedule, steps: int) -> float:
@@ -40,7 +42,8 @@ class Learner(Generic[Config]):
     """A policy with its own settings and its optimiser, which is Adam (Kingma and Ba, 2015)."""
 
     def __init__(self, policy: Policy, config: Config) -> None:
-        self.policy, self.config = policy, config
+        self.policy = policy
+        self.config = config
         self.figures: list[dict[str, float]] = []
         """The metrics of each update in this iteration, such as losses."""
         self._updates = 0
@@ -52,7 +55,8 @@ class Learner(Generic[Config]):
 
     def descend(self, gradient: Array, steps: int, figures: dict[str, float]) -> None:
         """Applies a gradient with the scheduled learning rate. Raises FloatingPointError if the gradient is not finite."""
-        config, scratch = self.config, self._scratch
+        config = self.config
+        scratch = self._scratch
         norm = float(np.linalg.norm(gradient))
         if not math.isfinite(norm):
             raise FloatingPointError(f"the gradient is {norm}: the observations are not finite, or the observations, the rewards or lr are too large")
@@ -86,4 +90,6 @@ class Learner(Generic[Config]):
     def set_state(self, state: State) -> None:
         """Restores a state."""
         size = len(self._mean)  # in format 1 the buffers of floats follow the parameters
-        self._updates, self._mean[:], self._squares[:] = state["updates"], state["mean"][:size], state["squares"][:size]
+        self._updates = state["updates"]
+        self._mean[:] = state["mean"][:size]
+        self._squares[:] = state["squares"][:size]

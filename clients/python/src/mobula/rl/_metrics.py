@@ -118,7 +118,9 @@ class MetricsAggregator:
     """Aggregates reports. If an iteration has fewer than ``window`` episodes, its returns include earlier episodes."""
 
     def __init__(self, window: int, steps: int = 0, agent_steps: int = 0, episodes: int = 0, logged: MetricsLogger | None = None) -> None:
-        self.steps, self.agent_steps, self.episodes = steps, agent_steps, episodes
+        self.steps = steps
+        self.agent_steps = agent_steps
+        self.episodes = episodes
         self._recent: deque[Outcome] = deque(maxlen=window)
         self._iteration = Report(logged=logged or MetricsLogger())
 
@@ -143,7 +145,8 @@ class MetricsAggregator:
         """Ends an iteration, and returns its metrics under the names of both generations of RLlib."""
         now, self._iteration = self._iteration, Report(logged=self._iteration.logged)
         outcomes = max(now.outcomes, list(self._recent), key=len)
-        returns, lengths = [o.total for o in outcomes], [o.length for o in outcomes]
+        returns = [o.total for o in outcomes]
+        lengths = [o.length for o in outcomes]
         by_agent = _grouped((str(agent), value) for o in outcomes for agent, value in o.returns.items())
         teams = [team for o in outcomes for team in o.returns_by_policy().items()]
         by_policy = _grouped((policy, value) for policy, values in teams for value in values)

@@ -57,8 +57,12 @@ class TorchRLModule(nn.Module):
         super().__init__()
         if catalog_class is not None:
             raise unsupported("a catalog_class", "create the layers in setup")
-        self.inference_only, self.learner_only, self.catalog = inference_only, learner_only, catalog_class
-        self.observation_space, self.action_space, self.model_config = observation_space, action_space, model_config
+        self.inference_only = inference_only
+        self.learner_only = learner_only
+        self.catalog = catalog_class
+        self.observation_space = observation_space
+        self.action_space = action_space
+        self.model_config = model_config
         self.setup()
 
     def setup(self) -> None:
@@ -124,7 +128,8 @@ class TorchRLModule(nn.Module):
         return self._mobula_outputs(result), self.compute_values(batch, result.get("embeddings")) if with_values else None
 
     def _mobula_act(self, observe: _Observe, rows: Tensor, explore: bool) -> tuple[Tensor, Tensor | None]:
-        batch, space = {"obs": observe(rows)}, self.action_space
+        batch = {"obs": observe(rows)}
+        space = self.action_space
         result = self.forward_exploration(batch) if explore else self.forward_inference(batch)
         if self._mobula_other_distributions:
             what = f"the {self._mobula_other_distributions[0]} of {type(self).__name__}"
@@ -146,8 +151,11 @@ class TorchModelV2:
     """Methods that RLlib calls while it trains. Training refuses a model that has one."""
 
     def __init__(self, obs_space: Space, action_space: Space, num_outputs: int, model_config: Settings, name: str) -> None:
-        self.obs_space, self.action_space, self.num_outputs = obs_space, action_space, num_outputs
-        self.model_config, self.name = model_config, name
+        self.obs_space = obs_space
+        self.action_space = action_space
+        self.num_outputs = num_outputs
+        self.model_config = model_config
+        self.name = name
 
     def forward(self, input_dict: Batch, state: list[Tensor], seq_lens: None) -> tuple[Tensor, list[Tensor]]:
         """Returns ``num_outputs`` numbers for each observation, and the state, which is empty. "obs_flat" has the observations as rows."""

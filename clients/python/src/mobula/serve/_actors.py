@@ -31,7 +31,9 @@ OWN_JOBS = "mobula.dev/serve"
 CONTROLLER = "SERVE_CONTROLLER_ACTOR"
 OWNER = "SERVE_OWNER"
 """The name of the actor that exits with the program that has called ``start(detached=False)``."""
-LAUNCHER, PROXY, REPLICA = "SERVE_LAUNCHER::", "SERVE_PROXY::", "SERVE_REPLICA::"
+LAUNCHER = "SERVE_LAUNCHER::"
+PROXY = "SERVE_PROXY::"
+REPLICA = "SERVE_REPLICA::"
 """The prefixes of the names of the other actors."""
 
 

@@ -85,17 +85,24 @@ def submit(state: State, spec: AppSpec, wall_time: float) -> None:
     """
     app = state.apps.setdefault(spec.name, App(spec.name))
     failing = app.message or any(d.failures or d.failure for d in state.deployments.values() if d.spec.app == app.name)
-    app.submission, app.entry = spec.id, spec.entry
+    app.submission = spec.id
+    app.entry = spec.entry
     if spec.fingerprint and app.target and app.target.fingerprint == spec.fingerprint and not failing:
         return
-    app.status, app.message, app.deployed_at = ApplicationStatus.DEPLOYING, "", wall_time
+    app.status = ApplicationStatus.DEPLOYING
+    app.message = ""
+    app.deployed_at = wall_time
     _set_target(state, app, spec)
 
 
 def delete(state: State, name: str) -> None:
     """Starts to delete an application, if it exists."""
     if (app := state.apps.get(name)) is not None:
-        app.target, app.proven, app.status, app.submission, app.entry = None, None, ApplicationStatus.DELETING, "", None
+        app.target = None
+        app.proven = None
+        app.status = ApplicationStatus.DELETING
+        app.submission = ""
+        app.entry = None
 
 
 def _set_target(state: State, app: App, target: AppSpec | None) -> None:
@@ -105,7 +112,8 @@ def _set_target(state: State, app: App, target: AppSpec | None) -> None:
         assert target is not None
         if spec.key in configured and spec.user_config is None:
             _outdate_replicas(state, spec)
-        before, bounds = state.deployments.pop(spec.key, None), bounds_of(spec, state.target_capacity)
+        before = state.deployments.pop(spec.key, None)
+        bounds = bounds_of(spec, state.target_capacity)
         keeps_scale = before is not None and before.spec.config.autoscaling_config is not None
         replicas = bounds.clamp(before.target) if before and keeps_scale else bounds.initial
         state.deployments[spec.key] = Deployment(spec, target.launcher, replicas, lost=before.lost if before else 0)

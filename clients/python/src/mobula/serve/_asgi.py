@@ -14,8 +14,12 @@ from urllib.parse import unquote
 from mobula._worker.run import StreamWriter
 from mobula.serve._context import Request
 
-_HEAD, _LAST, _LISTENING = 1, 2, 4
-_TEXT, _BINARY, _CLOSE = b"\x01", b"\x02", b"\x08"
+_HEAD = 1
+_LAST = 2
+_LISTENING = 4
+_TEXT = b"\x01"
+_BINARY = b"\x02"
+_CLOSE = b"\x08"
 _UNREAD_MAX = 16
 """The most WebSocket messages that may wait for the application."""
 NOTICE_S = 5.0
@@ -186,9 +190,11 @@ class Exchange:
             if last:
                 self._notice()
             return
-        head, flags = self._head, _LAST if last else 0
+        head = self._head
+        flags = _LAST if last else 0
         await self._writer.give(b"%c%b%b%b" % (flags | _HEAD, len(head).to_bytes(4), head, body) if head else b"%c%b" % (flags, body), ending=ending)
-        self._head, self._begun = b"", True
+        self._head = b""
+        self._begun = True
         if last:
             self._complete = True
             self._wake()
@@ -234,7 +240,8 @@ class Socket(Exchange):
 
     async def send(self, message: Mapping[str, Any]) -> None:
         """Handles a message from the application."""
-        kind, accepted = message["type"], self.status == 101
+        kind = message["type"]
+        accepted = self.status == 101
         if self._disconnected:
             self._notice()
             raise ClientDisconnectedError("the client has closed the WebSocket")

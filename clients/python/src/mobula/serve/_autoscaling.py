@@ -27,7 +27,8 @@ class Bounds(NamedTuple):
 
 def bounds_of(spec: DeploymentSpec, capacity: float | None) -> Bounds:
     """Returns the bounds of a deployment at a target capacity in percent. Only a capacity of 0 reduces a positive number to 0."""
-    scaling, initial = spec.config.autoscaling_config, spec.initial_replicas
+    scaling = spec.config.autoscaling_config
+    initial = spec.initial_replicas
     numbers = (initial, initial, initial) if scaling is None else (scaling.min_replicas, initial, scaling.max_replicas)
     if capacity is None:
         return Bounds(*numbers)
@@ -80,11 +81,14 @@ class Autoscaler:
             wanted = max(wanted, bounds.clamp(1))
         trend = (wanted > replicas) - (wanted < replicas)
         if trend != self._trend:
-            self._trend, self._trend_since = trend, now
+            self._trend = trend
+            self._trend_since = now
         if trend > 0:
-            delay, factor = config.upscale_delay_s, config.get_upscaling_factor()
+            delay = config.upscale_delay_s
+            factor = config.get_upscaling_factor()
         else:
-            delay, factor = config.downscale_delay_s, config.get_downscaling_factor()
+            delay = config.downscale_delay_s
+            factor = config.get_downscaling_factor()
             if replicas == 1 and config.downscale_to_zero_delay_s is not None:
                 delay = config.downscale_to_zero_delay_s
         if trend == 0 or now - self._trend_since < delay:

@@ -92,7 +92,8 @@ class _Batcher:
         self.options = replace(self.options, batch_wait_timeout_s=seconds)
 
     def join(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> _Caller:
-        loop, model = asyncio.get_running_loop(), _context.request.get().model_id
+        loop = asyncio.get_running_loop()
+        model = _context.request.get().model_id
         owned = bool(args) and (self._takes_self or _is_method(self._function, args[0] if isinstance(args[0], type) else type(args[0])))
         owner, args = args[:owned], args[owned:]
         key = (loop, *map(id, owner), model, len(args), *sorted(kwargs))
@@ -120,7 +121,8 @@ class _Batcher:
         _context.request.set(_context.Request(model_id=model))
         try:
             while callers := await self._gather(line):
-                span, error = process.tracer.batch([caller.trace for caller in callers]) if process.tracer else None, None
+                span = process.tracer.batch([caller.trace for caller in callers]) if process.tracer else None
+                error = None
                 try:
                     await self._run(line.owner, callers)
                 except (Exception, asyncio.CancelledError) as e:
@@ -152,7 +154,8 @@ class _Batcher:
 
     def _take(self, waiting: deque[_Caller]) -> tuple[list[_Caller], bool]:
         """Takes the calls that fit into a batch, and reports whether that is full."""
-        limit, measure = self.options.max_batch_size, self.options.batch_size_fn
+        limit = self.options.max_batch_size
+        measure = self.options.batch_size_fn
         callers: list[_Caller] = []
         size = 0.0
         while waiting and size < limit:

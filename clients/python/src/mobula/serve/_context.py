@@ -47,7 +47,8 @@ class ReplicaRank(int):
 
     def __new__(cls, rank: int, node_rank: int = 0, local_rank: int = 0) -> Self:
         self = super().__new__(cls, rank)
-        self.node_rank, self.local_rank = node_rank, local_rank
+        self.node_rank = node_rank
+        self.local_rank = local_rank
         return self
 
     def __repr__(self) -> str:

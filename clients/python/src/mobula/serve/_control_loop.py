@@ -43,7 +43,8 @@ def list_nodes(groups: Mapping[str, NodeGroup]) -> dict[str, Node]:
     """Returns the live nodes by their ids."""
     nodes = {}
     for info in ask_state("ListNodes", state_pb2.ListNodesRequest(limit=10_000), timeout=10).nodes:
-        record, head = info.record, cluster.is_head(info)
+        record = info.record
+        head = cluster.is_head(info)
         draining = record.status == controlplane_pb2.NODE_STATUS_DRAINING
         if draining or record.status == controlplane_pb2.NODE_STATUS_ALIVE:
             node_id = record.ref.node_id.hex()
@@ -79,7 +80,9 @@ class ControlLoop:
         self._replicas = ReplicaSet(state, self.nodes, self.wake, self._released)
         self._stored = b""
         self._snapshot: list[object] = []  # of the stored state
-        self._launchers, self._values = state.launchers(), state.stored_values()  # these are deleted once the stored state does not use them
+        # these are deleted once the stored state does not use them
+        self._launchers = state.launchers()
+        self._values = state.stored_values()
         self._tasks = [spawn(self._run()), spawn(self._watch_nodes()), spawn(self._sweep())]
 
     def wake(self) -> None:
@@ -144,17 +147,20 @@ class ControlLoop:
             task.cancel()
 
     async def _round(self) -> None:
-        state, now = self.state, time.monotonic()
+        state = self.state
+        now = time.monotonic()
         had_needs, self.needs = bool(self.needs), {}
         self._decide(now)
         if self.needs or had_needs:  # A pending placement group is demand already.
             unsubmitted = [need for key, need in self.needs.items() if not state.deployments[key].spec.config.placement_group_bundles]
             await asyncio.to_thread(self._demand.state, unsubmitted, self.capacity)
-        launchers, values = self._launchers - state.launchers(), self._values - state.stored_values()
+        launchers = self._launchers - state.launchers()
+        values = self._values - state.stored_values()
         if (current := snapshot(state)) != self._snapshot:
             data = encode(state)
             await asyncio.to_thread(self._store, data)
-            self._stored, self._snapshot = data, current
+            self._stored = data
+            self._snapshot = current
             self.wake()  # One step often allows the next.
         self._launchers, self._values = self._launchers - launchers, self._values - values
         self.tables = {key: self._table(key, now) for key in state.deployments}
@@ -181,7 +187,8 @@ class ControlLoop:
         for deployment in state.deployments.values():
             decision = self._reconcile(deployment, now)
             for replica in decision.stop:
-                replica.phase, replica.grace_s = Phase.STOPPING, deployment.spec.config.graceful_shutdown_timeout_s
+                replica.phase = Phase.STOPPING
+                replica.grace_s = deployment.spec.config.graceful_shutdown_timeout_s
             for replica in decision.start:
                 replica.id = new_replica_id(replica.key)
                 replica.launcher = deployment.launcher if deployment.spec.config.placement_group_bundles else ""
@@ -190,7 +197,8 @@ class ControlLoop:
 
     def _reconcile(self, deployment: Deployment, now: float) -> Decision:
         """Decides about the replicas of a deployment, and notes what they wait for."""
-        replicas, candidates = list(self.state.replicas.values()), list[Machine]()
+        replicas = list(self.state.replicas.values())
+        candidates = list[Machine]()
         decision = reconcile(deployment, replicas, self.nodes, now)
         if decision.crowded and self.capacity.groups:
             need = self.needs[deployment.spec.key] = need_of(deployment.spec, decision.lacking, self.nodes, self.capacity)
@@ -244,7 +252,9 @@ class ControlLoop:
         while True:
             await asyncio.sleep(_SWEEP_EVERY_S)
             with contextlib.suppress(*FAILURES):
-                names, now, state = await asyncio.to_thread(_actors.names), time.monotonic(), self.state
+                names = await asyncio.to_thread(_actors.names)
+                now = time.monotonic()
+                state = self.state
                 known = {*state.launchers(), *state.proxies.values(), *(_actors.REPLICA + replica for replica in state.replicas)}
                 unknown_since = {name: unknown_since.get(name, now) for name in names if name not in known}
                 for name, since in unknown_since.items():

@@ -29,7 +29,8 @@ def deploy_config(
     replicas are replaced if they were deployed with another ``revision``. Without ``wait``, it returns when the controller has the applications,
     which then wait for resources without a time limit.
     """
-    manifest, submitted = parse_manifest(config), as_json(config)
+    manifest = parse_manifest(config)
+    submitted = as_json(config)
     _actors.find_controller()  # It refuses an earlier version of Serve before the imports take their time.
     with contextlib.ExitStack() as undo:
         building = []
@@ -37,7 +38,8 @@ def deploy_config(
             name, launcher = _api.create_launcher(entry.runtime_env)
             undo.callback(_actors.kill, name)
             building.append((entry, name, launcher.build.remote(entry, revision)))
-        specs, failures = [], []
+        specs = []
+        failures = []
         for (entry, name, built), original in zip(building, submitted["applications"], strict=True):
             try:
                 deployments, fingerprint = mobula.get(built)

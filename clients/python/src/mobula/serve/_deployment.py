@@ -191,7 +191,8 @@ def named_deployments(target: Application) -> dict[Application, str]:
         if bound not in seen:
             seen.add(bound)
             substitute((bound.args, bound.kwargs), visit)
-            name, taken = bound.deployment.name, set(names.values())
+            name = bound.deployment.name
+            taken = set(names.values())
             names[bound] = next(free for n in range(len(taken) + 1) if (free := f"{name}_{n}" if n else name) not in taken)
         return bound
 
@@ -204,7 +205,8 @@ def flatten(target: Application, app: str, logging_config: LoggingConfig | None,
 
     If ``code_version`` is given, replicas that were started with the same one are kept.
     """
-    names, specs = named_deployments(target), []
+    names = named_deployments(target)
+    specs = []
     undo = contextlib.ExitStack()
 
     def store(value: object, what: str) -> StoredValue:
@@ -215,7 +217,8 @@ def flatten(target: Application, app: str, logging_config: LoggingConfig | None,
     with undo:
         for bound, name in names.items():
             args, kwargs = substitute((bound.args, bound.kwargs), lambda inner: DeploymentHandle(names[inner], app))
-            served, config = bound.deployment.func_or_class, bound.deployment._config
+            served = bound.deployment.func_or_class
+            config = bound.deployment._config
             try:
                 with _ingress.picklable(served):
                     code = store((served, args, kwargs), f"Deployment {name} with its arguments")

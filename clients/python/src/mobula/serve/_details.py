@@ -22,7 +22,9 @@ _COPIED_OPTIONS = (
 
 def describe(loop: ControlLoop) -> dict[str, Any]:
     """Returns the controller, the proxies and the applications."""
-    state, http, reports = loop.state, loop.state.settings.http, loop.proxies.reports()
+    state = loop.state
+    http = loop.state.settings.http
+    reports = loop.proxies.reports()
     proxies = {
         node: {"node_id": node, "actor_name": state.proxies.get(node), "status": status, "url": reports[node].url, "message": reports[node].error}
         for node, status in loop.proxies.statuses().items()
@@ -39,7 +41,8 @@ def describe(loop: ControlLoop) -> dict[str, Any]:
 
 
 def _application(loop: ControlLoop, app: App) -> dict[str, Any]:
-    overview, spec = _applications.overview(loop.state, app, loop.nodes), app.target or app.routed
+    overview = _applications.overview(loop.state, app, loop.nodes)
+    spec = app.target or app.routed
     deployments = [deployment for deployment in loop.state.deployments.values() if deployment.spec.app == app.name]
     return {
         "name": app.name,
@@ -56,7 +59,8 @@ def _application(loop: ControlLoop, app: App) -> dict[str, Any]:
 
 
 def _deployment(state: State, deployment: Deployment, overview: DeploymentStatusOverview) -> dict[str, Any]:
-    spec, config = deployment.spec, deployment.spec.config
+    spec = deployment.spec
+    config = deployment.spec.config
     options: dict[str, Any] = {"name": spec.name, **{name: getattr(config, name) for name in _COPIED_OPTIONS}}
     if (scaling := config.autoscaling_config) is None:
         options["num_replicas"] = config.num_replicas

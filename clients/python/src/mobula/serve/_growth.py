@@ -11,7 +11,8 @@ from mobula.serve._specs import DeploymentSpec
 
 def need_of(spec: DeploymentSpec, count: int, node_ids: Iterable[str], capacity: Capacity) -> Need:
     """Returns what some replicas need, for which the present nodes have no room."""
-    config, options = spec.config, spec.config.ray_actor_options
+    config = spec.config
+    options = spec.config.ray_actor_options
     if bundles := config.placement_group_bundles:
         selectors = config.placement_group_bundle_label_selector or []
         return Need(bundles, count, selectors * len(bundles) if len(selectors) == 1 else selectors, config.placement_group_strategy)

@@ -22,7 +22,8 @@ class _Formatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         fields = {"levelname": record.levelname, "asctime": self.formatTime(record), "request_id": _context.request.get().id}
-        message, r = super().format(record), self._replica
+        message = super().format(record)
+        r = self._replica
         more = {name: str(getattr(record, name)) for name in self._attributes if name not in (*fields, "message")}
         fields |= more if self._as_json else {name: f"{name}={value}" for name, value in more.items()}
         if self._as_json:

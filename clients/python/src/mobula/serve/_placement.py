@@ -46,7 +46,8 @@ def _fits_devices(gpus: Iterable[float], devices: float) -> bool:
 
 def _eligible(spec: DeploymentSpec, nodes: Iterable[Node]) -> list[Node]:
     """Returns the nodes that could run a replica if they were empty. A fallback selector applies only if the earlier selectors match no node."""
-    options, demand = spec.config.ray_actor_options, spec.demand()
+    options = spec.config.ray_actor_options
+    demand = spec.demand()
     nodes = [node for node in nodes if not node.draining and fits(demand, node.total)]
     if kind := options.get("accelerator_type"):
         nodes = [node for node in nodes if f"accelerator_type:{kind}" in node.total or node.labels.get("ray.io/accelerator-type") == kind]
@@ -62,7 +63,8 @@ def choose_node(spec: DeploymentSpec, nodes: Iterable[Node], replicas: Sequence[
     Among the nodes with free resources, it is the one with the fewest replicas of this version. If other work holds the resources everywhere and
     ``may_wait`` is set, it is a node at which the replica can wait for them.
     """
-    demand, limit = spec.demand(), spec.config.max_replicas_per_node
+    demand = spec.demand()
+    limit = spec.config.max_replicas_per_node
     choices = []
     for node in _eligible(spec, nodes):
         here = [replica for replica in replicas if replica.node == node.id]

@@ -41,7 +41,8 @@ class PolicyRunner:
 
     async def run(self, spec: DeploymentSpec, facts: dict[str, Any]) -> float:
         """Returns the number of replicas that the policy asks for. ``facts`` are the fields of the context that the controller knows."""
-        config, now = spec.config.autoscaling_config, time.time()
+        config = spec.config.autoscaling_config
+        now = time.time()
         assert config is not None
         self._samples = {replica: self._samples.get(replica, []) for replica in facts["running_replicas"]}
         await asyncio.gather(*(self._sample(replica, config, now) for replica in self._samples))

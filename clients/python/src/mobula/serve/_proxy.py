@@ -127,7 +127,8 @@ class ServeProxy:
             await asyncio.sleep(_RETRY_S)
 
     def _listen(self) -> socket.socket:
-        host, port = self._options.host or "", self._options.port
+        host = self._options.host or ""
+        port = self._options.port
         try:
             return socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET, backlog=4096)
         except (OSError, OverflowError) as e:
@@ -140,7 +141,8 @@ class ServeProxy:
         host = self._options.host or ""
         url = f"{'https' if self._options.ssl_certfile else 'http'}://{f'[{host}]' if ':' in host else host}:{listener.getsockname()[1]}"
         binary = self._binary if os.access(self._binary, os.X_OK) else find_binary()
-        pipe, descriptor = asyncio.subprocess.PIPE, listener.fileno()
+        pipe = asyncio.subprocess.PIPE
+        descriptor = listener.fileno()
         command = [binary, "serve", "proxy", json.dumps(self._config(descriptor))]
         process = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe, stderr=pipe, pass_fds=[descriptor], limit=_LINE_BYTES_MAX)
         assert process.stdin is not None and process.stdout is not None and process.stderr is not None

@@ -99,7 +99,8 @@ class ProxySet:
         }
         plan: dict[str, object] = {"Deployments": deployments, "Routes": _applications.routes(self._state)}
         if is_new := plan != self._plan:
-            self._plan, self._published_at = plan, time.monotonic()
+            self._plan = plan
+            self._published_at = time.monotonic()
             self.serial += 1
         for node, proxy in self._proxies.items():
             if is_new:

@@ -42,7 +42,8 @@ def reconcile(deployment: Deployment, replicas: Sequence[Replica], nodes: Mappin
     A running replica that is outdated or is on a draining node stops only when its replacement is ready. If the replacement lacks resources, one
     outdated replica at a time stops first, unless ``may_grow`` says that it waits for a new node.
     """
-    spec, decision = deployment.spec, Decision()
+    spec = deployment.spec
+    decision = Decision()
     own = [r for r in replicas if r.key == spec.key]
     current = [r for r in own if is_current(r, deployment, nodes)]
     others = [r for r in own if r.phase != Phase.STOPPING and not is_current(r, deployment, nodes)]

@@ -88,7 +88,9 @@ class _RequestScope:
     __slots__ = ("_calls", "_errors", "_limiter")
 
     def __init__(self, limiter: _Limiter, errors: ErrorReporter) -> None:
-        self._limiter, self._errors, self._calls = limiter, errors, ChildCalls()
+        self._limiter = limiter
+        self._errors = errors
+        self._calls = ChildCalls()
 
     async def __aenter__(self) -> None:
         await self._limiter.acquire()
@@ -214,7 +216,8 @@ class ServeReplica:
     async def build(self, spec: DeploymentSpec, rank: ReplicaRank, world_size: int) -> tuple[str, bool]:
         """Runs the user's constructor once, however many controllers ask. Returns the node's id, and whether the class checks its own health."""
         if self._building is None:
-            self._context.rank, self._context.world_size = rank, world_size
+            self._context.rank = rank
+            self._context.world_size = world_size
             # In a context of its own, so that the constructor's calls are not cancelled when the controller dies.
             self._building = asyncio.create_task(self._build(spec), context=contextvars.Context())
         await asyncio.shield(self._building)
@@ -233,7 +236,10 @@ class ServeReplica:
 
     async def configure(self, spec: DeploymentSpec, rank: ReplicaRank, world_size: int) -> None:
         """Applies the options of a spec. Calls the user's ``reconfigure`` if one of its arguments has changed."""
-        self._spec, self._methods, self._context.rank, self._context.world_size = spec, {}, rank, world_size
+        self._spec = spec
+        self._methods = {}
+        self._context.rank = rank
+        self._context.world_size = world_size
         if spec.routed and self._app is None and callable(served := self._served):
             self._takes_request = bool(read_signature(served).parameters)
         self._access_log = _logs.configure(spec.config.logging_config, self._context)

@@ -35,7 +35,8 @@ _UNHEALTHY_CHECKS = 3
 """A replica is unhealthy after this many consecutive failed checks."""
 _CLEANUP_S = 5
 """The time that a replica gets for its destructor, in addition to the time for its requests."""
-_FIRST_PAUSE_S, _LONGEST_PAUSE_S = 0.025, 10
+_FIRST_PAUSE_S = 0.025
+_LONGEST_PAUSE_S = 10
 """After a failed start, the next one is delayed exponentially between these times."""
 _LAUNCHER_WAIT_S = 30
 """How long a start waits for a launcher whose node was lost to restart on another node."""
@@ -84,7 +85,8 @@ class ServeLauncher:
 
     async def launch(self, spec: DeploymentSpec, replica_id: str, node_id: str) -> None:
         """Creates a replica's actor on a node, without waiting for its process. If it has a placement group, that node has the first bundle."""
-        c, name = spec.config, _actors.REPLICA + replica_id
+        c = spec.config
+        name = _actors.REPLICA + replica_id
         options = {"num_cpus": 1, "max_concurrency": CALLS_MAX, **c.ray_actor_options}
         if c.placement_group_bundles:
             options["scheduling_strategy"] = PlacementGroupSchedulingStrategy(get_placement_group(name), 0, placement_group_capture_child_tasks=True)
@@ -104,7 +106,8 @@ class ServeLauncher:
 
     async def node_of_group(self, replica_id: str) -> str:
         """Returns the node with the first bundle of a replica's placement group. Returns "" if the group still lacks resources after a moment."""
-        group, deadline = get_placement_group(_actors.REPLICA + replica_id), time.monotonic() + _PLACED_POLL_S
+        group = get_placement_group(_actors.REPLICA + replica_id)
+        deadline = time.monotonic() + _PLACED_POLL_S
         while (table := placement_group_table(group))["state"] != "CREATED":
             if time.monotonic() > deadline:
                 return ""
@@ -212,14 +215,16 @@ class ReplicaSet:
             replica.phase = Phase.RUNNING
             replica.configured = None if replica.id in self._adopted else identify(options)
             if (deployment := self._state.deployments.get(replica.key)) is not None and deployment.spec.version == replica.version:
-                deployment.failures, deployment.failure = 0, ""
+                deployment.failures = 0
+                deployment.failure = ""
         self._actors[replica.id] = actor
         self._changed()
         return actor, checks_health
 
     async def _launch(self, replica: Replica, spec: DeploymentSpec) -> None:
         """Creates a replica's actor. The node on which it runs must own it, so a placement group is placed first."""
-        launcher, node = await find_launcher(replica.launcher or self._state.deployments[replica.key].launcher), replica.node
+        launcher = await find_launcher(replica.launcher or self._state.deployments[replica.key].launcher)
+        node = replica.node
         if replica.launcher:
             await launcher.create_group.remote(spec, replica.id)
             while not (node := await launcher.node_of_group.remote(replica.id)):
@@ -261,7 +266,8 @@ class ReplicaSet:
         return creation is not None and creation.state == "PENDING_NODE_ASSIGNMENT"
 
     def _note_failed_start(self, replica: Replica, reason: str) -> None:
-        deployment, now = self._state.deployments.get(replica.key), time.monotonic()
+        deployment = self._state.deployments.get(replica.key)
+        now = time.monotonic()
         if deployment is None or deployment.spec.version != replica.version or replica.phase != Phase.STARTING:
             return
         if not deployment.failures:
@@ -287,10 +293,12 @@ class ReplicaSet:
     async def _watch(self, replica: Replica, actor: ActorHandle[Any], checks_health: bool) -> str:
         """Returns the reason when the replica is dead or unhealthy."""
         failures: list[str] = []
-        period_s, timeout_s = 10.0, 30.0
+        period_s = 10.0
+        timeout_s = 30.0
         while len(failures) < _UNHEALTHY_CHECKS:
             if (deployment := self._state.deployments.get(replica.key)) is not None:
-                period_s, timeout_s = deployment.spec.config.health_check_period_s, deployment.spec.config.health_check_timeout_s
+                period_s = deployment.spec.config.health_check_period_s
+                timeout_s = deployment.spec.config.health_check_timeout_s
             try:
                 async with asyncio.timeout(period_s + timeout_s if checks_health else None):
                     await self._check_health(actor, period_s)

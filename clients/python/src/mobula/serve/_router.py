@@ -50,7 +50,12 @@ class Call:
     """
 
     def __init__(self, router: Router, method: str, request: Request, args: list[Any], kwargs: dict[str, Any], *, stream: bool) -> None:
-        self.router, self.method, self.request, self.args, self.kwargs, self.stream = router, method, request, args, kwargs, stream
+        self.router = router
+        self.method = method
+        self.request = request
+        self.args = args
+        self.kwargs = kwargs
+        self.stream = stream
         self.outcome: Future[Any] = Future()
         self.outcome.set_running_or_notify_cancel()
         self.sent: Any = None
@@ -182,7 +187,9 @@ class Router:
         """Counts a call at the replica that shall have it, if one has room."""
         if self._table is None or not self._ongoing or not self.connected:
             return None
-        replicas, limit, model = list(self._ongoing), self._table.max_ongoing, call.request.model_id
+        replicas = list(self._ongoing)
+        limit = self._table.max_ongoing
+        model = call.request.model_id
         best = replicas[zlib.crc32(model.encode()) % len(replicas)] if model else None  # the proxy chooses alike
         if best is None or self._ongoing[best] >= limit:
             best = min(replicas[self._turn :] + replicas[: self._turn], key=self._ongoing.__getitem__)
@@ -256,7 +263,8 @@ class Router:
             return
         self._dispatch()
         self._count(call, error)
-        call.args, call.kwargs = [], {}
+        call.args = []
+        call.kwargs = {}
         if call.stream:
             call.finish(call.sent)
         else:
@@ -264,7 +272,8 @@ class Router:
 
     def _follow(self) -> None:
         """Keeps the table up to date until the deployment is gone, Serve has shut down, or the session is closed."""
-        controller, reason = None, "Serve has ended"
+        controller = None
+        reason = "Serve has ended"
         while self.connected:
             try:
                 controller = controller or _actors.find(_actors.CONTROLLER, self._session)
@@ -285,7 +294,9 @@ class Router:
         if self._last_session.lost:
             reason = self._last_session.why().message
         with self._guard:
-            self._table, self._ongoing, self.closed = None, {}, reason
+            self._table = None
+            self._ongoing = {}
+            self.closed = reason
             self._changed.notify_all()
         self._dispatch()
 
@@ -315,7 +326,8 @@ class Router:
                 if (actor := known.get(replica) or _actors.find(_actors.REPLICA + replica, self._session, _FIND_S)) is not None:
                     found[replica] = actor
         with self._guard:
-            self._table, self._replicas = table, found
+            self._table = table
+            self._replicas = found
             self._ongoing = {actor: self._ongoing.get(actor, 0) for actor in found.values()}
             self._changed.notify_all()
         self._dispatch()

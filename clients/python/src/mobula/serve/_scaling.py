@@ -45,10 +45,12 @@ class Scaling:
 
     def decide(self, proxy_loads: Iterable[Mapping[str, list[float]]], now: float) -> None:
         """Sets the number of replicas of each deployment."""
-        proxy_loads, before = list(proxy_loads), self._scaled
+        proxy_loads = list(proxy_loads)
+        before = self._scaled
         self._scaled = {}
         for key, deployment in self._state.deployments.items():
-            bounds, config = bounds_of(deployment.spec, self._state.target_capacity), deployment.spec.config.autoscaling_config
+            bounds = bounds_of(deployment.spec, self._state.target_capacity)
+            config = deployment.spec.config.autoscaling_config
             deployment.target = bounds.clamp(deployment.target)
             if config is None:
                 continue
@@ -103,5 +105,6 @@ def _set_target(deployment: Deployment, scaled: _Scaled, target: int) -> None:
     elif target < deployment.target:
         scaled.scaled_down_at = time.time()
     if deployment.target == 0 < target:
-        deployment.failures, deployment.failure = 0, ""
+        deployment.failures = 0
+        deployment.failure = ""
     deployment.target = target

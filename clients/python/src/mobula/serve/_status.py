@@ -25,7 +25,8 @@ def status_publisher(state: State, nodes: Mapping[str, Node], traffic: History, 
 def _deployments(state: State, nodes: Mapping[str, Node]) -> Iterator[tuple[str, Document]]:
     targets = {(d.spec.app, d.spec.name): d.target for d in state.deployments.values()}
     for app in state.apps.values():
-        overview, spec = _applications.overview(state, app, nodes), app.routed or app.target
+        overview = _applications.overview(state, app, nodes)
+        spec = app.routed or app.target
         for name, deployment in overview.deployments.items():
             fields = {
                 "application": app.name,

@@ -72,7 +72,8 @@ class StoredValue:
     @classmethod
     def of(cls, value: object, what: str) -> StoredValue:
         """Stores a value. A value that is too large, or for which there is no room, stays in the object store, and only its ref is stored."""
-        packed, reason = _values.pack(value), f"Serve stores at most {_VALUE_BYTES_MAX >> 20} MiB"
+        packed = _values.pack(value)
+        reason = f"Serve stores at most {_VALUE_BYTES_MAX >> 20} MiB"
         if packed.size <= _VALUE_BYTES_MAX:
             try:
                 return cls._write(packed)

@@ -40,7 +40,8 @@ def substitute(value: Any, replace: Callable[[Any], object]) -> Any:
 def _containers(value: object) -> dict[int, object]:
     """Returns the placeholders in a value and all objects that lead to one, by their ids."""
     parents: defaultdict[int, list[object]] = defaultdict(list, {id(value): []})
-    pending, leading = [value], []
+    pending = [value]
+    leading = []
     while pending:
         item = pending.pop()
         if issubclass(type(item), Placeholder):  # isinstance would run the code of a proxy object.

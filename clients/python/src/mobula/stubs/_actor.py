@@ -59,11 +59,13 @@ else:
         def __init_subclass__(cls, source=None, of="", **options):
             """Records the source and the name of the actor class."""
             if source is not None:
-                cls._source, cls._name = source, of
+                cls._source = source
+                cls._name = of
                 for name, constructor in list(vars(cls).items()):
                     if isinstance(constructor, classmethod):
                         setattr(cls, name, classmethod(checked(constructor.__func__)))
-            cls._defaults, cls._constructors = {**cls._defaults, **options}, {}
+            cls._defaults = {**cls._defaults, **options}
+            cls._constructors = {}
 
         @classmethod
         def options(cls, **options):
@@ -79,7 +81,8 @@ else:
 
         @classmethod
         def _make(cls, constructor, /, *args, **kwargs):
-            source, program = cls._source, cls._source.executable()
+            source = cls._source
+            program = cls._source.executable()
             actor_class = cls._constructors.get((constructor, program))
             if actor_class is None:
                 actor_class = ForeignActorClass(
@@ -107,7 +110,8 @@ class Method(Generic[P, Out_co]):
 
     def remote(self, /, *args: P.args, **kwargs: P.kwargs) -> Out_co:
         """Submits a call. Raises TypeError if the arguments do not match the signature or cannot be serialized."""
-        declared, handle = self._declared, self._handle
+        declared = self._declared
+        handle = self._handle
         if self._overrides is not None:
             call = declared.call(handle, self._overrides)
         elif (known := declared.calls.get(handle._mobula_retries)) is not None and known.session is process.session:

@@ -129,7 +129,8 @@ class Parameters:
         self._function = declared
         self._pickled: frozenset[str] | None = None
         names, rest, _ = inspect.getargs(declared.__code__)
-        self._names, self._rest = names[skip_first : declared.__code__.co_argcount], rest or ""
+        self._names = names[skip_first : declared.__code__.co_argcount]
+        self._rest = rest or ""
 
     def pickled(self) -> frozenset[str]:
         """Returns the names of the parameters whose values Python pickles when it puts or returns them."""

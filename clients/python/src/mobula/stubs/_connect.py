@@ -25,7 +25,8 @@ def _connect() -> None:
     """Raises StaleStubsError for a broken contract. A source that cannot be loaded now, or in time, is checked when it is called."""
     if os.environ.get("MOBULA_LAZY_STUBS") == "1":
         return
-    end, outcomes = time.monotonic() + _TIMEOUT_S, []
+    end = time.monotonic() + _TIMEOUT_S
+    outcomes = []
     for source in list(sources.values()):
         with contextlib.suppress(RayError):  # its program may be named later
             outcomes.append(source.connect())

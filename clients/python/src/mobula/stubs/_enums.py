@@ -11,7 +11,8 @@ def _unknown(cls: Any, value: Any, of: Any) -> Any:
     if type(value) is not of:
         return None
     made: Any = of.__new__(cls, value)
-    made._name_, made._value_ = f"{value}", value
+    made._name_ = f"{value}"
+    made._value_ = value
     return made
 
 

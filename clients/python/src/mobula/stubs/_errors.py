@@ -32,7 +32,8 @@ def error(name: str, *fields: str) -> Callable[[type[E]], type[E]]:
             if isinstance(sent, dict):
                 hints = type_hints(cls)
                 for attribute, field in zip(inspect.get_annotations(cls), fields, strict=True):
-                    read, value = reader_of(hints[attribute]), sent.get(field)
+                    read = reader_of(hints[attribute])
+                    value = sent.get(field)
                     setattr(made, attribute, value if read is None else read(value))
             return made  # type: ignore[no-any-return]
 

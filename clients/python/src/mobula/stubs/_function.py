@@ -118,8 +118,10 @@ class Function(Generic[P, Out_co]):
         self._call: Call | None = None
         self._finish: Reader | None = None  # gives a call's refs their declared types
         self.__wrapped__ = declared
-        self.__name__, self.__qualname__ = declared.__name__, declared.__qualname__
-        self.__module__, self.__doc__ = declared.__module__, declared.__doc__
+        self.__name__ = declared.__name__
+        self.__qualname__ = declared.__qualname__
+        self.__module__ = declared.__module__
+        self.__doc__ = declared.__doc__
         self._arguments = Arguments(declared, source.language)
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> NoReturn:
@@ -163,7 +165,8 @@ class Function(Generic[P, Out_co]):
 
 def finisher(declared: Any, options: dict[str, Any], language: int) -> tuple[dict[str, Any], Reader | None]:
     """Returns the options of a call with its number of results, and a function that gives the refs their declared types (None if not needed)."""
-    hint, returns = returned(declared), options.get("num_returns")
+    hint = returned(declared)
+    returns = options.get("num_returns")
     if returns == SEVERAL:
         parts = [reader_of(part) for part in get_args(hint)]
         options = {**options, "num_returns": len(parts)}

@@ -103,7 +103,8 @@ class TrainWorker:
 
     def begin(self, function: Callable[[], object], checkpoint: Checkpoint | None, shards: Mapping[str, DataIterator]) -> Event:
         """Runs the training function up to its first event."""
-        self._session.checkpoint, self._session.shards = checkpoint, shards
+        self._session.checkpoint = checkpoint
+        self._session.shards = shards
         return self._session.begin(function)
 
     def advance(self, answer: object) -> Event:
@@ -139,7 +140,8 @@ class WorkerGroup:
     @contextlib.contextmanager
     def _start(cls, name: str, reservation: Reservation, config: BackendConfig, context: Context, runtime_env: object) -> Iterator[WorkerGroup]:
         """Is `start` for workers that are shown under a name."""
-        group, bundles = cls(config), reservation.group.bundle_specs
+        group = cls(config)
+        bundles = reservation.group.bundle_specs
         first = len(bundles) - reservation.size
         if group._backend.share_cuda_visible_devices and bundles[first].get("GPU"):
             runtime_env = _sharing_gpus(runtime_env, reservation.group.id.hex(), first)

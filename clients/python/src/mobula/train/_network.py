@@ -46,7 +46,8 @@ def interface_of(address: str) -> str | None:
     if wanted.is_loopback:
         wanted = ipaddress.ip_address("127.0.0.1" if wanted.version == 4 else "::1")
     family, start = (socket.AF_INET, 4) if wanted.version == 4 else (socket.AF_INET6, 8)
-    libc, first = ctypes.CDLL(None, use_errno=True), ctypes.c_void_p()
+    libc = ctypes.CDLL(None, use_errno=True)
+    first = ctypes.c_void_p()
     if libc.getifaddrs(ctypes.byref(first)) != 0:
         raise OSError(ctypes.get_errno(), "the network interfaces cannot be listed")
     try:

@@ -10,14 +10,16 @@ from mobula._documents.curves import numbers_of
 from mobula._notebook import LiveTable
 from mobula.air._metrics import Metrics
 
-_ROWS_MAX, _COLUMNS_MAX = 10, 8
+_ROWS_MAX = 10
+_COLUMNS_MAX = 8
 
 
 class ReportTable:
     """Shows the numbers that rank 0 has reported last."""
 
     def __init__(self, name: str) -> None:
-        self._name, self._began = name, time.monotonic()
+        self._name = name
+        self._began = time.monotonic()
         self._table = LiveTable()
         self._rows: deque[tuple[int, float, dict[str, float]]] = deque(maxlen=_ROWS_MAX)
 

@@ -107,7 +107,8 @@ class Run:
             self._say(f"going on from {checkpoint.path}")
         with contextlib.ExitStack() as stack:
             reservation = self._held or stack.enter_context(self._demand.reserve(self._size))
-            self._size, self._looked = reservation.size, time.monotonic()
+            self._size = reservation.size
+            self._looked = time.monotonic()
             starting = WorkerGroup._start(self._name, reservation, trainer.backend_config, self._context, self._config.worker_runtime_env)
             group = stack.enter_context(starting)
             self._status.note_workers(group.workers)
@@ -154,7 +155,8 @@ class Run:
         """Chooses a larger size if there is room. It is asked just after a checkpoint, when a new start loses nothing."""
         if self._size >= self._demand.most or time.monotonic() - self._looked < self._trainer.scaling_config.elastic_resize_monitor_interval_s:
             return False
-        before, self._looked = self._size, time.monotonic()
+        before = self._size
+        self._looked = time.monotonic()
         self._size = max(before, self._demand.size_beside(before))
         return self._size > before
 

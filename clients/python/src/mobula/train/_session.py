@@ -177,7 +177,8 @@ def report(
         delete_local_checkpoint_after_upload = checkpoint_upload_mode is CheckpointUploadMode.ASYNC
     if checkpoint and delete_local_checkpoint_after_upload and air.get_checkpoint() is not None and checkpoint != resumed:
         # A remote directory, a stored checkpoint and the directory of the run itself are not local copies.
-        source, storage = checkpoint.location, air.get_context()._storage
+        source = checkpoint.location
+        storage = air.get_context()._storage
         is_stored = storage is not None and (source.contains(storage) or (source.parent == storage and _is_checkpoint_of_run(checkpoint)))
         if not (source.remote or is_stored):
             source.delete()  # ranks may share it

@@ -78,7 +78,8 @@ class Store:
     """The directory of a run. One driver at a time may have it open, which is checked for local storage only."""
 
     def __init__(self, workspace: Workspace, config: CheckpointConfig) -> None:
-        self.location, self._workspace = workspace.location, workspace
+        self.location = workspace.location
+        self._workspace = workspace
         workspace.download("", lambda name: name == RESULT_FILE)
         self._rows = open(os.path.join(workspace.directory, RESULT_FILE), "a+b", buffering=0)
         try:
@@ -117,7 +118,8 @@ class Store:
 
     def resume(self) -> Checkpoint | None:
         """Returns the latest checkpoint, and counts iterations on from there."""
-        latest, self._iteration = self._keeper.latest, 0
+        latest = self._keeper.latest
+        self._iteration = 0
         for row in read_lines(locate(self._rows.name)):
             if latest and row.get("checkpoint_dir_name") == os.path.basename(latest.path):
                 self._iteration = row.get("training_iteration", 0)

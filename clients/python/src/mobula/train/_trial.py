@@ -74,7 +74,8 @@ def trainable(trainer: DataParallelTrainer) -> Callable[[Metrics], object]:
         return PlacementGroupFactory([own, *[demand.each] * demand.most], demand.strategy, bundle_label_selector=selectors)
 
     def train(config: Metrics) -> None:
-        variant, group = _variant(trainer, config), get_current_placement_group()
+        variant = _variant(trainer, config)
+        group = get_current_placement_group()
         demand = Demand.of(variant.scaling_config)
         context = dataclasses.replace(air.get_context(), metadata=trainer.metadata)
         Run(variant, demand, _Trial(context._storage or locate(".")), context, Reservation(group, demand.most) if group else None).complete()

@@ -89,7 +89,8 @@ class LightGBMTrainer(BoostingTrainer):
     The keyword ``lightgbm_config`` takes a `LightGBMConfig`.
     """
 
-    _backend_keyword, _backend_config_class = "lightgbm_config", LightGBMConfig
+    _backend_keyword = "lightgbm_config"
+    _backend_config_class = LightGBMConfig
     _built_in = staticmethod(_boost)
 
     @classmethod

@@ -54,7 +54,8 @@ def _loader(dataset: Any) -> DataLoader[Any] | None:
 
 def prepare_trainer(trainer: transformers.Trainer) -> transformers.Trainer:
     """Lets the trainer take ``get_dataset_shard(name).iter_torch_batches()`` as its train_dataset and eval_dataset, and returns it."""
-    usual_train, usual_eval = trainer.get_train_dataloader, trainer.get_eval_dataloader
+    usual_train = trainer.get_train_dataloader
+    usual_eval = trainer.get_eval_dataloader
 
     def get_train_dataloader() -> DataLoader[Any]:
         loader = _loader(trainer.train_dataset)

@@ -87,7 +87,8 @@ class XGBoostTrainer(BoostingTrainer):
     The keyword ``xgboost_config`` takes an `XGBoostConfig`.
     """
 
-    _backend_keyword, _backend_config_class = "xgboost_config", XGBoostConfig
+    _backend_keyword = "xgboost_config"
+    _backend_config_class = XGBoostConfig
     _built_in = staticmethod(_boost)
 
     @classmethod

@@ -66,14 +66,20 @@ class ExperimentAnalysis:
     ) -> None:
         location = locate(experiment_checkpoint_path, storage_filesystem)
         location = location.parent if location.is_file() else location
-        self.experiment_path, self._filesystem = location.path, location.filesystem
+        self.experiment_path = location.path
+        self._filesystem = location.filesystem
         if trials is None:
             state = _journal.read(location)
-            trials, default_metric, default_mode = list(state.trials.values()), default_metric or state.metric, default_mode or state.mode
-        self.trials, self.default_metric, self.default_mode = trials, default_metric, default_mode
+            trials = list(state.trials.values())
+            default_metric = default_metric or state.metric
+            default_mode = default_mode or state.mode
+        self.trials = trials
+        self.default_metric = default_metric
+        self.default_mode = default_mode
 
     def _goal(self, metric: str | None, mode: str | None) -> tuple[str, str]:
-        metric, mode = metric or self.default_metric, mode or self.default_mode
+        metric = metric or self.default_metric
+        mode = mode or self.default_mode
         if not metric or not mode:
             raise ValueError("the best trial depends on metric and mode: give them here, or to TuneConfig or tune.run")
         return metric, mode

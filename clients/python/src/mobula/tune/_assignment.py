@@ -45,7 +45,8 @@ class Assignment:
         """With remote storage, uploads the trial's output, and the other files of its working directory if SyncConfig asks for them."""
         if self.filesystem is None:
             return
-        source, sync = LocalLocation(str(self.context.trial_dir)), self.sync
+        source = LocalLocation(str(self.context.trial_dir))
+        sync = self.sync
         artifacts = sync.sync_artifacts and (sync.sync_artifacts_on_checkpoint or not at_checkpoint)
         outputs = self.output_files or ()
         if artifacts or outputs:

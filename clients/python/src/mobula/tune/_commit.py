@@ -25,7 +25,9 @@ class Committer:
     """Decides when the snapshot and the journal are written and uploaded."""
 
     def __init__(self, workspace: Workspace, journal: _journal.Journal, snapshots: _snapshot.Snapshots) -> None:
-        self._workspace, self._journal, self._snapshots = workspace, journal, snapshots
+        self._workspace = workspace
+        self._journal = journal
+        self._snapshots = snapshots
         self._stored = journal.size  # how much of the journal is in the storage
         self.surplus: list[Checkpoint] = []
         """Checkpoints that are deleted by the next commit that reaches the storage."""

@@ -23,7 +23,9 @@ from mobula.tune._trial import Trial
 _REDRAW_S = 0.25
 _HEARTBEAT_S = 60.0
 """Without a terminal, the running trials are listed after so long a silence."""
-_ERASE_BELOW, _NO_WRAP, _WRAP = "\x1b[J", "\x1b[?7l", "\x1b[?7h"
+_ERASE_BELOW = "\x1b[J"
+_NO_WRAP = "\x1b[?7l"
+_WRAP = "\x1b[?7h"
 _WORDS = {Trial.RUNNING: "running", Trial.PAUSED: "paused", Trial.ERROR: "failed"}
 
 
@@ -56,7 +58,8 @@ class _Above:
     """A standard stream whose text goes above a screen's lines."""
 
     def __init__(self, stream: TextIO, screen: _Screen) -> None:
-        self._stream, self._screen = stream, screen
+        self._stream = stream
+        self._screen = screen
 
     def write(self, text: str) -> int:
         return self._screen.write(self._stream, text)

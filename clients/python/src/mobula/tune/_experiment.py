@@ -104,7 +104,8 @@ def _run_trials(runner: Runner, display: Display, status: StatusPublisher) -> bo
 def _directory(plan: Plan) -> Location:
     if plan.run.name:
         return run_location(plan.run, plan.name)
-    storage, name = plan.run.storage, f"{plan.name}_{time.strftime(_TIME)}"
+    storage = plan.run.storage
+    name = f"{plan.name}_{time.strftime(_TIME)}"
     if storage.remote:  # several experiments can begin within a second, and an object store cannot reserve a name
         return run_location(plan.run, f"{name}_{os.urandom(3).hex()}")
     storage.make_writable()

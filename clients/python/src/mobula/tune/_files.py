@@ -97,7 +97,8 @@ class Logs:
     def __init__(self, trial: Trial) -> None:
         self._trial = trial
         self._ending = f', "config": {to_json(trial.config)}}}\n'
-        self._lines_path, self._table_path = os.path.join(trial.local_path, RESULT_FILE), os.path.join(trial.local_path, _TABLE_FILE)
+        self._lines_path = os.path.join(trial.local_path, RESULT_FILE)
+        self._table_path = os.path.join(trial.local_path, _TABLE_FILE)
         drop_cut_line(self._lines_path)
         drop_cut_line(self._table_path)
         with contextlib.ExitStack() as opened:

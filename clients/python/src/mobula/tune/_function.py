@@ -110,7 +110,8 @@ class FunctionRun:
             result = self._assignment.finished(self._progress.stamp(metrics, now - self._resumed, str(self.context.trial_id)))
             saved, self.written = self.written if checkpoint is None else self._store(checkpoint, checkpoint_dir_name), None
             if saved:
-                self.checkpoint, result["checkpoint_dir_name"] = checkpoint_at(saved), saved.name
+                self.checkpoint = checkpoint_at(saved)
+                result["checkpoint_dir_name"] = saved.name
                 self._assignment.upload_files(at_checkpoint=True)
             closely = now - self._waited < _CLOSELY_S and self._progress.iterations_since_restore > _FIRST
             # An array could be changed by the function before it is sent.
@@ -156,11 +157,13 @@ class FunctionRun:
         except BaseException as e:  # whatever the function raises is its outcome
             error = e
         with self._changed:
-            self._ended, self._error = True, error
+            self._ended = True
+            self._error = error
             self._changed.notify_all()
 
     def _call(self, function: Callable[..., Any]) -> None:
-        config, second = self._assignment.config, second_argument(function)
+        config = self._assignment.config
+        second = second_argument(function)
         self._resumed = time.perf_counter()
         if second == "checkpoint_dir":
             returned = function(config, checkpoint_dir=self.checkpoint and self._downloads.enter_context(self.checkpoint.as_directory()))
@@ -177,7 +180,8 @@ class FunctionRun:
 
 def _copy(source: Location, place: Location, name: str) -> None:
     """Copies a checkpoint to a place in the trial's directory, where it will have a name."""
-    directory, skip = place.parent, list[str]()
+    directory = place.parent
+    skip = list[str]()
     if not (source.remote or directory.remote) and Path(directory.path).resolve().is_relative_to(real := Path(source.path).resolve()):
         # The working directory may be given as the checkpoint, and the trial's checkpoints lie in it.
         own = [n for n, size in directory.entries().items() if size is None and n.startswith("checkpoint_")]

@@ -26,7 +26,9 @@ class TrialGenerator:
     """The trials that are still to come."""
 
     def __init__(self, plan: Plan, workspace: Workspace, state: JournalState) -> None:
-        self._plan, self._workspace, self._seed = plan, workspace, state.seed
+        self._plan = plan
+        self._workspace = workspace
+        self._seed = state.seed
         self.objects = SpaceObjects(plan.space)
         self._made = len(state.trials)
         self._prefix = next(iter(state.trials), os.urandom(3).hex())[:5]
@@ -111,7 +113,8 @@ class TrialGenerator:
         return trial
 
     def _place(self, trial: Trial) -> None:
-        name, storage = self._directory_name(trial), self._workspace.location
+        name = self._directory_name(trial)
+        storage = self._workspace.location
         trial.path, trial.checkpoints = (storage / name).path, Keeper(self._plan.run.checkpoint_config)
         if storage.remote:
             trial._filesystem, trial._staging = storage.filesystem, os.path.join(self._workspace.directory, name)

@@ -25,7 +25,8 @@ class _Tee:
     """A standard stream that also writes to a file."""
 
     def __init__(self, stream: TextIO, file: TextIO) -> None:
-        self._stream, self._file = stream, file
+        self._stream = stream
+        self._file = file
 
     def write(self, text: str) -> int:
         if not self._file.closed:  # a handler of logging may keep this beyond the trial
@@ -40,7 +41,8 @@ class _ClassSession:
     """The session of a Trainable class, which only tells it where it runs."""
 
     def __init__(self, assignment: Assignment) -> None:
-        self.context, self.checkpoint = assignment.context, assignment.checkpoint
+        self.context = assignment.context
+        self.checkpoint = assignment.checkpoint
 
     def report(self, metrics: Metrics, checkpoint: Checkpoint | None, checkpoint_dir_name: str | None) -> None:
         raise RuntimeError("report is for functions: a Trainable class returns its metrics from step()")
@@ -115,7 +117,8 @@ class TrialHost:
 
     def _move_in(self, assignment: Assignment) -> Assignment:
         """Sets up the working directory and the output of a trial. Returns the assignment with the directory that the user's code sees."""
-        enter, location = self._surroundings.enter_context, assignment.location
+        enter = self._surroundings.enter_context
+        location = assignment.location
         directory = location.path if not location.remote and location.is_dir() else enter(tempfile.TemporaryDirectory(prefix="trial_"))
         if location.remote:
             assignment = dataclasses.replace(assignment, context=dataclasses.replace(assignment.context, trial_dir=directory))

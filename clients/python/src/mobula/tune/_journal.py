@@ -167,7 +167,8 @@ def _apply(directory: Location, trials: dict[str, Trial], event: Metrics) -> Non
         return
     trial = trials[event["id"]]
     if event["event"] == "status":
-        trial.status, trial.num_failures = event["status"], event["failures"]
+        trial.status = event["status"]
+        trial.num_failures = event["failures"]
         return
     checkpoint = checkpoint_at(trial.location / event["name"])
     if not checkpoint.location.is_dir():

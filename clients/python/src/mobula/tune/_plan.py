@@ -95,7 +95,9 @@ class Plan:
     """The arguments of an experiment, checked and with their defaults. ``options`` may have "restore" and "resources_per_trial" of ``run``."""
 
     def __init__(self, trainable: _registry.Tunable, space: Space | None, tune: TuneConfig, run: RunConfig, options: Metrics | None = None) -> None:
-        self.tune, self.run, self.options = tune, run, options or {}
+        self.tune = tune
+        self.run = run
+        self.options = options or {}
         self.origin = Checkpoint(self.options["restore"]) if "restore" in self.options else None  # every new trial starts from it
         self.name = file_name(_registry.name_of(trainable)) or "trial"
         self.trainable = _registry.resolve(trainable)

@@ -59,7 +59,8 @@ class Process:
 
     def kill(self) -> None:
         """Ends the process at once."""
-        self.killed, self.deadline = True, math.inf
+        self.killed = True
+        self.deadline = math.inf
         if mobula.is_initialized():
             mobula.kill(self.host)
 
@@ -107,7 +108,9 @@ class Pool:
     """Starts processes while the cluster has room for them, and runs the generators that work with them."""
 
     def __init__(self, name: str, most: int | None, runtime_env: Mapping[str, object] | None, imports: tuple[str, ...]) -> None:
-        self._name, self._most, self._runtime_env = name, most, runtime_env
+        self._name = name
+        self._most = most
+        self._runtime_env = runtime_env
         self._class: Any = named_class(_host_class(imports), name)
         self._processes: set[Process] = set()
         self._held: dict[str, float] = {}
@@ -126,7 +129,8 @@ class Pool:
     def ask_for_nodes(self, waiting: float) -> None:
         """Reads the nodes, and tells the autoscaler how many of the waiting trials they cannot hold. It precedes each search for room."""
         if time.monotonic() - self._listed > _NODES_S:
-            self._capacity, self._listed = Capacity.read(), time.monotonic()
+            self._capacity = Capacity.read()
+            self._listed = time.monotonic()
             needs = []
             if (trial := self.refused) is not None:
                 count = int(min(waiting, self._room(trial, self._capacity.possible))) - self._room(trial, self._capacity.present)
@@ -148,7 +152,8 @@ class Pool:
         """Returns how many more trials may run on some nodes."""
         if _obstacle(resources, nodes):
             return 0
-        needed, there = resources.required_resources, total(nodes)
+        needed = resources.required_resources
+        there = total(nodes)
         most = self._most or (COUNT_MAX if needed else math.ceil(max(1, there.get("CPU", 0)) * _WEIGHTLESS_PER_CPU))
         fitting = (int((there.get(name, 0) + _SLACK - self._held.get(name, 0)) / amount) for name, amount in needed.items())
         return max(0, min([most - len(self._processes), *fitting]))

@@ -19,13 +19,18 @@ class Reviver:
     """Gives the trials that go on their new status, their files, and the new objects of the search space."""
 
     def __init__(self, plan: Plan, resume: Resume, workspace: Workspace, journal: Journal, objects: SpaceObjects) -> None:
-        self._plan, self._resume, self._workspace, self._journal, self._objects = plan, resume, workspace, journal, objects
+        self._plan = plan
+        self._resume = resume
+        self._workspace = workspace
+        self._journal = journal
+        self._objects = objects
 
     def revive(self, trials: list[Trial], unfinished: Unfinished) -> None:
         """Changes the trials, and adds those that were running to ``unfinished.interrupted``."""
         resume = self._resume
         if not resume.unfinished and unfinished.fresh is not None:
-            unfinished.fresh.status, unfinished.fresh = Trial.ERROR, None
+            unfinished.fresh.status = Trial.ERROR
+            unfinished.fresh = None
         for trial in trials:
             failed = trial.status == Trial.ERROR
             if trial.status == Trial.TERMINATED or (failed and not (resume.errored or resume.restart_errored)):
@@ -36,7 +41,9 @@ class Reviver:
             else:
                 trial.config = self._objects.renewed(trial.config, _files.read_origins(trial))
             if failed:
-                trial.status, trial.error, trial.num_failures = Trial.PENDING, None, 0
+                trial.status = Trial.PENDING
+                trial.error = None
+                trial.num_failures = 0
             else:
                 self._decide(trial, unfinished)
             self._journal.status(trial)

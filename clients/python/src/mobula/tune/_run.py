@@ -83,7 +83,8 @@ class Experiment:
 
     @ray_keywords(refused={"export_formats": []})
     def __init__(self, name: str, run: Tunable, **options: Unpack[Options]) -> None:
-        self.name, self.run_identifier = name, run
+        self.name = name
+        self.run_identifier = run
         self.spec: Metrics = {_OLD_NAMES.get(option, option): value for option, value in options.items()}
 
     @classmethod

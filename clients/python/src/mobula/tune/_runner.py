@@ -28,7 +28,9 @@ from mobula.tune._text import warn
 from mobula.tune._trial import Trial
 from mobula.tune.schedulers import FIFOScheduler, TrialScheduler
 
-_CONTINUE, _PAUSE, _STOP = TrialScheduler.CONTINUE, TrialScheduler.PAUSE, TrialScheduler.STOP
+_CONTINUE = TrialScheduler.CONTINUE
+_PAUSE = TrialScheduler.PAUSE
+_STOP = TrialScheduler.STOP
 
 _TURN_S = 0.1
 _LAST_RESULT_S = 2.0
@@ -57,7 +59,11 @@ class Runner:
     """Runs the trials of a plan. It is the Controller that schedulers see. One thread uses it."""
 
     def __init__(self, plan: Plan, name: str, generator: TrialGenerator, journal: Journal, committer: Committer, display: Display) -> None:
-        self._plan, self._name, self._generator, self._journal, self._display = plan, name, generator, journal, display
+        self._plan = plan
+        self._name = name
+        self._generator = generator
+        self._journal = journal
+        self._display = display
         self._committer = committer
         self._pool = Pool(plan.name, plan.concurrency, plan.run.worker_runtime_env, imports_for(plan.trainable))
         self._trainable = mobula.put(plan.trainable)
@@ -89,7 +95,8 @@ class Runner:
     def stop_trial(self, trial: Trial) -> None:
         """Ends a trial: at once if it waits, else at its next result."""
         if trial in self._runs:
-            self._runs[trial].verdict, self._runs[trial].interrupted = _STOP, False
+            self._runs[trial].verdict = _STOP
+            self._runs[trial].interrupted = False
         elif trial in self._live:
             self._enter(trial)
             self._plan.scheduler.on_trial_remove(self, trial)
@@ -107,7 +114,8 @@ class Runner:
         checkpoint, result = donor.checkpoints.kept[-1]
         target = next_checkpoint(trial.location)
         checkpoint.location.copy_to(target, copy_local=_link)
-        trial.config, trial.placement_group_factory = config, None
+        trial.config = config
+        trial.placement_group_factory = None
         trial.evaluated_params = {name: lookup(config, name, value) for name, value in donor.evaluated_params.items()}
         _files.write_config(trial, self._generator.objects.origins(config))
         self._keep(trial, {**result, "trial_id": trial.trial_id, "checkpoint_dir_name": target.name})
@@ -163,12 +171,14 @@ class Runner:
             self.trials.remove(fresh)
             del self._live[fresh]
             if verdict == _STOP:  # otherwise the snapshot keeps it for the restored experiment
-                self._fresh, fresh.status = None, Trial.ERROR
+                self._fresh = None
+                fresh.status = Trial.ERROR
                 self._plan.scheduler.on_trial_remove(self, fresh)
                 self._generator.on_end(fresh)
         for run in self._runs.values():
             if run.verdict is None:
-                run.verdict, run.interrupted = verdict, verdict == _PAUSE
+                run.verdict = verdict
+                run.interrupted = verdict == _PAUSE
                 run.process.allow(_LAST_RESULT_S)
         for trial in list(self._live) if verdict == _STOP else ():
             self.stop_trial(trial)
@@ -207,7 +217,8 @@ class Runner:
             # A searcher is asked as late as possible, when it knows the most.
             wanted = self._generator.searcher is None or self._usual is None or self._spare or self._pool.has_room(self._usual)
             if wanted and self._fresh is None and not self._generator.exhausted and (trial := self._generator.next()) is not None:
-                self._fresh, self._live[trial] = trial, None
+                self._fresh = trial
+                self._live[trial] = None
                 self.trials.append(trial)
                 self._plan.scheduler.on_trial_add(self, trial)
             trial = self._plan.scheduler.choose_trial_to_run(self)
@@ -257,7 +268,8 @@ class Runner:
             self._end(trial, Trial.TERMINATED)
 
     def _train(self, trial: Trial, run: _Run) -> Steps:
-        host, assignment = run.process.host, self._plan.assignment(trial, self._name)
+        host = run.process.host
+        assignment = self._plan.assignment(trial, self._name)
         name_calls(host, str(trial))
         trial._curves.goal = self._plan.metric
         started = host.start.remote(self._trainable, assignment)
@@ -281,7 +293,8 @@ class Runner:
                         self._tell_saved(trial)
                 logs.flush()
                 if ended:
-                    run.verdict, run.interrupted = _STOP, False
+                    run.verdict = _STOP
+                    run.interrupted = False
         run.reported_all = True
         self._snapshot_wanted |= self.exact
 
@@ -300,11 +313,13 @@ class Runner:
         if not self._checked:
             _metric_check.check_first(plan, trial, result)
             self._checked = True
-        trial.last_result, run.saved = result, False
+        trial.last_result = result
+        run.saved = False
         if result.get("checkpoint_dir_name"):
             self._keep(trial, result)
         if plan.stopper(trial.trial_id, result) or result.get("done"):
-            run.verdict, run.interrupted = _STOP, False
+            run.verdict = _STOP
+            run.interrupted = False
         elif (run.verdict is None or run.interrupted) and type(plan.scheduler) is not FIFOScheduler:
             self._ask_scheduler(trial, run, result)
         if run.verdict == _STOP:
@@ -318,14 +333,16 @@ class Runner:
                 self._warn_once("should_checkpoint", "should_checkpoint needs a class with save_checkpoint(); a function reports its checkpoints")
 
     def _ask_scheduler(self, trial: Trial, run: _Run, result: Metrics) -> None:
-        scheduler, flat = self._plan.scheduler, {**result, **flatten(result)}
+        scheduler = self._plan.scheduler
+        flat = {**result, **flatten(result)}
         decision = scheduler.on_trial_result(self, trial, flat)
         if decision not in (_CONTINUE, _PAUSE, _STOP):
             raise TypeError(f"{type(scheduler).__name__}.on_trial_result() must return CONTINUE, PAUSE or STOP, not {decision!r}")
         if flat.get("should_checkpoint"):
             result["should_checkpoint"] = True
         if decision != _CONTINUE and run.verdict != _STOP:
-            run.verdict, run.interrupted = decision, False
+            run.verdict = decision
+            run.interrupted = False
 
     def _keep(self, trial: Trial, result: Metrics) -> None:
         checkpoint = checkpoint_at(trial.location / result["checkpoint_dir_name"])
@@ -338,7 +355,8 @@ class Runner:
 
     def _finish(self, process: Process, *, reuse: bool, failed: bool = False) -> Steps:
         """Lets the user's code clean up, then frees the process or keeps it for the next trial."""
-        gone, seconds = failed or process.killed, _CLEANUP_S if self._plan.is_class else _UNWIND_S
+        gone = failed or process.killed
+        seconds = _CLEANUP_S if self._plan.is_class else _UNWIND_S
         process.allow(seconds)
         try:
             yield process.host.finish.remote(reuse)
@@ -348,7 +366,8 @@ class Runner:
                 warn(
                     f"a trial was killed {seconds:.0f} s after it was stopped" if process.killed else f"a trial's cleanup failed: {headline(e.error)}"
                 )
-        process.deadline, self._fill_at = math.inf, 0.0
+        process.deadline = math.inf
+        self._fill_at = 0.0
         if reuse:
             self._spare.append(process)
         else:

@@ -107,8 +107,10 @@ class Snapshots:
     """Writes and reads the snapshot of an experiment."""
 
     def __init__(self, directory: str, plan: Plan, generator: TrialGenerator) -> None:
-        self._plan, self._generator = plan, generator
-        self._file, self._searcher_file = Path(directory, FILE), Path(directory, STATE_FILE)
+        self._plan = plan
+        self._generator = generator
+        self._file = Path(directory, FILE)
+        self._searcher_file = Path(directory, STATE_FILE)
         self._due = 0.0
         self._warned = False
 
@@ -119,7 +121,8 @@ class Snapshots:
 
     def save(self, unfinished: Unfinished, journal_offset: int, journal_lines: bytes) -> None:
         """Writes a snapshot. If the user's objects cannot be pickled, it says so once and the experiment goes on."""
-        began, data = time.monotonic(), io.BytesIO()
+        began = time.monotonic()
+        data = io.BytesIO()
         data.write(json.dumps({"format": _FORMAT, "journal_offset": journal_offset, "journal_lines": journal_lines.decode()}).encode() + b"\n")
         try:
             _Writer(data).dump(self._state(unfinished))
@@ -131,7 +134,9 @@ class Snapshots:
         self._due = began + max(_EVERY_S, (time.monotonic() - began) / _SHARE)
 
     def _state(self, unfinished: Unfinished) -> dict[str, object]:
-        plan, generator, fresh = self._plan, self._generator, unfinished.fresh
+        plan = self._plan
+        generator = self._generator
+        fresh = unfinished.fresh
         state: dict[str, object] = {
             "live": unfinished.live,
             "scheduler": plan.scheduler,
@@ -185,7 +190,8 @@ class Snapshots:
             if trials:
                 warn(f"the state of the search cannot be read, so the scheduler and the searcher restart: {e!r}")
             return Unfinished()
-        plan.scheduler, plan.stopper = state["scheduler"], state["stopper"]
+        plan.scheduler = state["scheduler"]
+        plan.stopper = state["stopper"]
         for callback, own in zip(plan.callbacks, state["callbacks"], strict=False):
             if own is not None:
                 callback.set_state(own)
@@ -194,7 +200,8 @@ class Snapshots:
         if "fresh" in state and state["fresh"][0].trial_id not in trials and state["made"] == len(trials) + 1:
             fresh, described = state["fresh"]
             if self._describe([fresh], described):  # otherwise it counts as failed, and another trial takes its place
-                unfinished.fresh, fresh.status = fresh, Trial.PENDING
+                unfinished.fresh = fresh
+                fresh.status = Trial.PENDING
                 self._generator.adopt(fresh)
         if state.get("made") == self._generator.made:
             python, numpy = state["generators"]
@@ -202,7 +209,9 @@ class Snapshots:
             if numpy is not None:
                 sys.modules["numpy.random"].set_state(numpy)
         if current:
-            unfinished.outcomes, unfinished.interrupted, unfinished.exact = state["outcomes"], state["interrupted"], state["exact"]
+            unfinished.outcomes = state["outcomes"]
+            unfinished.interrupted = state["interrupted"]
+            unfinished.exact = state["exact"]
             unfinished.described = "configs" in state and self._describe(unfinished.live, state["configs"])
         return unfinished
 

@@ -21,7 +21,8 @@ _REMAINDERS = [_remainder(byte) for byte in range(256)]
 
 def _checked(data: bytes) -> bytes:
     """Returns data followed by its masked CRC-32C."""
-    crc, table = 0xFFFFFFFF, _REMAINDERS
+    crc = 0xFFFFFFFF
+    table = _REMAINDERS
     for byte in data:
         crc = table[crc & 0xFF ^ byte] ^ crc >> 8
     crc ^= 0xFFFFFFFF

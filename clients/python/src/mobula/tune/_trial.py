@@ -31,7 +31,10 @@ class _Series:
     __slots__ = ("count", "greatest", "least", "recent", "total")
 
     def __init__(self) -> None:
-        self.count, self.total, self.least, self.greatest = 0, 0.0, math.inf, -math.inf
+        self.count = 0
+        self.total = 0.0
+        self.least = math.inf
+        self.greatest = -math.inf
         self.recent: list[float] = []
 
     def add(self, value: float) -> None:

@@ -31,7 +31,8 @@ class Tuner:
     def __init__(
         self, trainable: Tunable, *, param_space: Space | None = None, tune_config: TuneConfig | None = None, run_config: RunConfig | None = None
     ) -> None:
-        self._trainable, self._space = trainable, param_space
+        self._trainable = trainable
+        self._space = param_space
         self._tune = tune_config or TuneConfig()
         self._run = run_config or RunConfig()
         if not isinstance(self._tune, TuneConfig) or not isinstance(self._run, RunConfig):

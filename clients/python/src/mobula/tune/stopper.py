@@ -106,7 +106,10 @@ class TrialPlateauStopper(Stopper):
         metric_threshold: float | None = None,
         mode: str | None = None,
     ) -> None:
-        self._metric, self._std, self._window, self._results_min = metric, std, num_results, max(num_results, grace_period)
+        self._metric = metric
+        self._std = std
+        self._window = num_results
+        self._results_min = max(num_results, grace_period)
         self._sign, self._threshold = (1, -math.inf) if metric_threshold is None else (sign(mode), metric_threshold)
         self._recent: dict[str, deque[float]] = {}
         self._counts: Counter[str] = Counter()
@@ -127,7 +130,11 @@ class ExperimentPlateauStopper(Stopper):
     def __init__(self, metric: str, std: float = 0.001, top: int = 10, mode: str = "min", patience: int = 0) -> None:
         if top < 2:
             raise ValueError(f"top must be at least 2, not {top}")
-        self._metric, self._std, self._top, self._sign, self._patience = metric, std, top, sign(mode), max(1, patience)
+        self._metric = metric
+        self._std = std
+        self._top = top
+        self._sign = sign(mode)
+        self._patience = max(1, patience)
         self._best: list[float] = []
         self._flat_for = 0
 

@@ -38,7 +38,9 @@ class Metric:
             raise TypeError(f"tag_keys should be a tuple type, got: {type(tag_keys)}")
         if not all(isinstance(key, str) for key in tag_keys or ()):
             raise TypeError(f"tag_keys should be a tuple of str, got: {tag_keys!r}")
-        self._name, self._description, self._tag_keys = name, description, tuple(tag_keys or ())
+        self._name = name
+        self._description = description
+        self._tag_keys = tuple(tag_keys or ())
         self._default_tags: dict[str, str] = {}
         self._series: dict[tuple[str, ...], Any] = {}
         self._sums: dict[tuple[str, ...], float] = {}  # the sums of a histogram's observations
@@ -46,7 +48,9 @@ class Metric:
         with _lock:
             known = _metrics.pop((name, self._shape()), None)
             if known is not None:
-                self._series, self._sums = known._series, known._sums  # A metric that is defined again keeps its values.
+                # A metric that is defined again keeps its values.
+                self._series = known._series
+                self._sums = known._sums
             _metrics[name, self._shape()] = self
 
     def _make_instrument(self) -> Any:

@@ -341,7 +341,8 @@ class _QueueActor:
         await self.add(os.urandom(8), item, timeout)
 
     async def get(self, timeout: float | None = None) -> Any:
-        name, end = os.urandom(8), time.monotonic() + (timeout or 0)
+        name = os.urandom(8)
+        end = time.monotonic() + (timeout or 0)
         while (taken := await self.take(name, timeout and max(0.0, end - time.monotonic()))) is None:
             continue
         return taken[1]

@@ -11,7 +11,8 @@ import psutil
 
 from mobula.job_submission import JobStatus, JobSubmissionClient
 
-binary, directory = os.environ["MOBULA_BINARY"], Path(tempfile.mkdtemp())
+binary = os.environ["MOBULA_BINARY"]
+directory = Path(tempfile.mkdtemp())
 node = directory / "node"
 subprocess.run([binary, "up", "--detach", "--dir", node, "--cpus", "1"], check=True)
 client = JobSubmissionClient(str(node))

@@ -13,7 +13,8 @@ from mobula.util import collective
 def fit() -> None:
     rank = train.get_context().get_world_rank()
     collective.init_collective_group(2, rank, backend="gloo")
-    x, slope = np.linspace(0, 1, 20)[rank::2], np.zeros(1)
+    x = np.linspace(0, 1, 20)[rank::2]
+    slope = np.zeros(1)
     for _ in range(8):
         gradient = np.mean((slope - 3) * x * x, keepdims=True)
         collective.allreduce(gradient)

@@ -10,7 +10,9 @@ import pyarrow.parquet as pq
 import ray
 
 STORE = 80 << 20
-FILES, ROWS, SHOPS = 40, 100_000, 10
+FILES = 40
+ROWS = 100_000
+SHOPS = 10
 
 
 class Pricer:
@@ -31,7 +33,8 @@ def watch(peaks, done):
 
 
 with tempfile.TemporaryDirectory() as folder:
-    sales, totals = Path(folder, "sales"), Path(folder, "totals")
+    sales = Path(folder, "sales")
+    totals = Path(folder, "totals")
     sales.mkdir()
     with open(sales / "0.csv", "w") as file:
         file.write("shop,units,note\n")
@@ -42,7 +45,8 @@ with tempfile.TemporaryDirectory() as folder:
     assert size > 10 * STORE
 
     ray.init(num_cpus=3, object_store_memory=STORE)
-    peaks, done = {}, threading.Event()
+    peaks = {}
+    done = threading.Event()
     watcher = threading.Thread(target=watch, args=(peaks, done), daemon=True)
     watcher.start()
     priced = ray.data.read_csv(str(sales)).map_batches(Pricer, fn_constructor_args=(3,), concurrency=2, batch_size=4096)

@@ -13,11 +13,13 @@ from ray.rllib.algorithms.ppo import PPOConfig
 
 def play(algo):
     env = gym.make(algo.config.env, **algo.config.env_config)
-    total, done = 0.0, False
+    total = 0.0
+    done = False
     obs, _ = env.reset(seed=0)
     while not done:
         obs, reward, terminated, truncated, _ = env.step(algo.compute_single_action(obs, explore=False))
-        total, done = total + reward, terminated or truncated
+        total = total + reward
+        done = terminated or truncated
     return total
 
 

@@ -44,7 +44,8 @@ class Scorer:
 @serve.ingress(api)
 class Reviews:
     def __init__(self, tokenizer, scorer):
-        self.tokenizer, self.scorer = tokenizer, scorer
+        self.tokenizer = tokenizer
+        self.scorer = scorer
         self.read = asyncio.Event()
 
     @api.post("/score", status_code=201)

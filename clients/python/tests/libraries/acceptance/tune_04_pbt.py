@@ -18,7 +18,8 @@ def gain(lr, step):
 
 
 def objective(config):
-    step, score = 0, 0.0
+    step = 0
+    score = 0.0
     if checkpoint := tune.get_checkpoint():
         with checkpoint.as_directory() as directory:
             step, score = json.loads(Path(directory, "state.json").read_text())

@@ -15,7 +15,8 @@ os.environ["TUNE_GLOBAL_CHECKPOINT_S"] = "0"  # else Ray saves its state only ev
 
 
 def objective(config):
-    storage, start = Path(config["storage"]), 0
+    storage = Path(config["storage"])
+    start = 0
     if checkpoint := tune.get_checkpoint():
         with checkpoint.as_directory() as directory:
             start = int(Path(directory, "step").read_text()) + 1

@@ -103,7 +103,8 @@ def random_column(kind, seed, rows, nulls):
     if pa.types.is_run_end_encoded(kind):
         return pc.run_end_encode(of(kind.value_type))
     if pa.types.is_union(kind):
-        codes, children = pa.array([rng.randrange(2) for _ in range(rows)], pa.int8()), [of(field.type) for field in kind]
+        codes = pa.array([rng.randrange(2) for _ in range(rows)], pa.int8())
+        children = [of(field.type) for field in kind]
         if kind.mode == "sparse":
             return pa.UnionArray.from_sparse(codes, children)
         return pa.UnionArray.from_dense(codes, pa.array(range(rows), pa.int32()), children)

@@ -36,7 +36,8 @@ def scikit_learn(number):
     from sklearn import cluster, compose, decomposition, ensemble, linear_model, model_selection, neighbors, pipeline, preprocessing, svm
     from sklearn.feature_extraction import text
 
-    x, y = np.random.default_rng(number).random((60, 3)), np.arange(60) % 2
+    x = np.random.default_rng(number).random((60, 3))
+    y = np.arange(60) % 2
     models = [
         cluster.KMeans(2, random_state=0),
         compose.make_column_transformer((preprocessing.OneHotEncoder(), [0]), (preprocessing.StandardScaler(), [1])),
@@ -62,7 +63,8 @@ def torch_modules(number):
     from torch import nn
 
     torch.manual_seed(number)
-    trained, hooked = nn.Sequential(nn.Linear(2, 2), nn.BatchNorm1d(2)), nn.Linear(2, 2)
+    trained = nn.Sequential(nn.Linear(2, 2), nn.BatchNorm1d(2))
+    hooked = nn.Linear(2, 2)
     optimizer = torch.optim.Adam(trained.parameters())
     trained(torch.rand(4, 2)).sum().backward()
     optimizer.step()
@@ -77,7 +79,8 @@ def tokenizers(number):
 
     words = ["[PAD]", "[UNK]", "[CLS]", "[SEP]", "[MASK]", *sorted(set(" ".join(texts(number)).split()))]
     vocabulary = {word: at for at, word in enumerate(words)}
-    bare, bert = Tokenizer(models.WordPiece(vocabulary, unk_token="[UNK]")), transformers.BertTokenizer(vocab=vocabulary)
+    bare = Tokenizer(models.WordPiece(vocabulary, unk_token="[UNK]"))
+    bert = transformers.BertTokenizer(vocab=vocabulary)
     bert.add_special_tokens({"additional_special_tokens": ["<a>", "<b>", "<c>"]})
     bert(texts(number), padding=True)
     torch.manual_seed(number)

@@ -37,7 +37,8 @@ def crashing(is_local, number, crash=raise_crash):
 
     A file system that is not local is written to as an object store is.
     """
-    base, done = fs.LocalFileSystem if is_local else fs.SubTreeFileSystem, []
+    base = fs.LocalFileSystem if is_local else fs.SubTreeFileSystem
+    done = []
 
     def counted(name):
         def operation(self, *arguments, **keywords):
@@ -85,10 +86,14 @@ class Plan:
 
     def __init__(self, folder, seed, **chosen):
         draw = random.Random(seed)
-        self.folder, self.seed, self.rows = Path(folder), seed, draw.choice([40, 150, 400])
-        self.reader, self.writer = draw.choice(["parquet", "csv", "json"]), draw.choice(["parquet", "parquet", "csv", "json"])
+        self.folder = Path(folder)
+        self.seed = seed
+        self.rows = draw.choice([40, 150, 400])
+        self.reader = draw.choice(["parquet", "csv", "json"])
+        self.writer = draw.choice(["parquet", "parquet", "csv", "json"])
         self.operators = draw.sample(sorted(OPERATORS), draw.randrange(4))
-        self.mode, self.is_local = draw.choice(["append", "overwrite", "error", "ignore"]), draw.random() < 0.6
+        self.mode = draw.choice(["append", "overwrite", "error", "ignore"])
+        self.is_local = draw.random() < 0.6
         options = [{}, {"max_rows_per_file": 2}, {"min_rows_per_file": 7}, {"filename_provider": data.datasource.FilenameProvider("n", self.writer)}]
         self.options = draw.choice(options) | ({"partition_cols": ["g"]} if self.writer == "parquet" and draw.random() < 0.4 else {})
         self.has_text_ids = draw.random() < 0.5
@@ -101,7 +106,8 @@ class Plan:
         for name in "in", "out":
             (self.folder / name).mkdir(parents=True)
         for number, rows in enumerate(np.array_split(np.arange(self.rows), 1 + self.seed % 3)):
-            piece, path = self.table.take(rows), self.folder / "in" / f"{number}.{self.reader}"
+            piece = self.table.take(rows)
+            path = self.folder / "in" / f"{number}.{self.reader}"
             if self.reader == "json":
                 path.write_text("\n".join(map(json.dumps, piece.to_pylist())))
             else:

@@ -94,7 +94,8 @@ AGGREGATES = [
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("keys", [[], ["f"], ["k", "n"]], ids=str)
 def test_aggregates(keys, seed):
-    table, grouping = random_table(seed), f"GROUP BY {', '.join(keys)} ORDER BY {ordered(keys)}" if keys else ""
+    table = random_table(seed)
+    grouping = f"GROUP BY {', '.join(keys)} ORDER BY {ordered(keys)}" if keys else ""
     expected = sql(f"SELECT {', '.join([*keys, *(text for _, text in AGGREGATES)])} FROM t {grouping}", t=table)
     for dataset in cuts(table, seed):
         assert_rows(dataset.groupby(keys or None, 2).aggregate(*(each for each, _ in AGGREGATES)), expected)
@@ -115,7 +116,8 @@ JOINS = {"inner": "INNER", "left_outer": "LEFT", "right_outer": "RIGHT", "full_o
 @pytest.mark.parametrize("how", [*JOINS, "right_semi", "right_anti"])
 def test_join(how, seed):
     keys = ["f", "k"] if (len(how) + seed) % 2 else ["f"]
-    left, right = random_table(seed, 40).select(["row", *keys]), random_table(seed + 100, 15).select([*keys, "row"]).rename_columns([*keys, "other"])
+    left = random_table(seed, 40).select(["row", *keys])
+    right = random_table(seed + 100, 15).select([*keys, "row"]).rename_columns([*keys, "other"])
     names = ["other"] if how not in JOINS else ["row"] if how.endswith(("semi", "anti")) else ["row", "other"]
     sides = f"l {JOINS[how]} JOIN r" if how in JOINS else f"r {JOINS[how.replace('right', 'left')]} JOIN l"
     expected = sql(f"SELECT {', '.join([*keys, *names])} FROM {sides} USING ({', '.join(keys)}) ORDER BY {ordered([*keys, *names])}", l=left, r=right)
@@ -153,7 +155,8 @@ EXPRESSIONS = [
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_expressions_and_filter(seed):
-    table, named = random_table(seed), {f"e{at}": expression for at, (expression, _) in enumerate(EXPRESSIONS)}
+    table = random_table(seed)
+    named = {f"e{at}": expression for at, (expression, _) in enumerate(EXPRESSIONS)}
     expected = sql(f"SELECT {', '.join(text for _, text in EXPRESSIONS)} FROM t WHERE NOT n = 0 OR x > 0 ORDER BY row", t=table)
     for dataset in cuts(table, seed):
         assert_rows(dataset.with_columns(named).filter(expr="not n == 0 or x > 0").select_columns(list(named)), expected)
@@ -179,7 +182,8 @@ def test_the_size_of_blocks_changes_no_result(name, seed):
 
 
 def test_pieces_of_different_types_get_one_schema():
-    whole, halves = pa.table({"v": [3], "only": ["a"]}), pa.table({"v": [0.5]})
+    whole = pa.table({"v": [3], "only": ["a"]})
+    halves = pa.table({"v": [0.5]})
     for dataset in data.from_arrow([whole, halves]), data.from_arrow(whole).union(data.from_arrow(halves)):
         assert dataset.with_column("v", col("v") / 2).take_all() == [{"v": 1.5, "only": "a"}, {"v": 0.25, "only": None}]
 
@@ -256,7 +260,8 @@ def test_join_with_a_condition(how, words, seed):
     right = random_table(seed + 100, 40).select(["k", "row", "n", "f"]).rename_columns(["k", "other", "m", "g"])
     names = ["row"] if how == "left_anti" else ["row", "other", "n", "m"]
     expected = sql(f"SELECT {', '.join(names)} FROM l {words} JOIN r ON l.k = r.k AND n = m AND f = g ORDER BY {ordered(names)}", l=left, r=right)
-    ours, condition = data.from_arrow(left, override_num_blocks=3), (col("n") == col("m")) & (col("g") == col("f"))
+    ours = data.from_arrow(left, override_num_blocks=3)
+    condition = (col("n") == col("m")) & (col("g") == col("f"))
     joined = ours.join(data.from_arrow(right), how, 3, "k", condition=condition, validate_schemas=True, partition_size_hint=1)
     assert_rows(joined.select_columns(names).sort(names), expected)
     with pytest.raises(ValueError, match="no column 'absent'"):

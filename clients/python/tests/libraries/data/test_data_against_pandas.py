@@ -17,7 +17,8 @@ from mobula.data.preprocessors import OrdinalEncoder, SimpleImputer, StandardSca
 pytestmark = pytest.mark.usefixtures("node")
 
 each_seed = pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 8))])
-SIZES, ROWS = ["tiny", "small", "unused", "medium", "large"], 60
+SIZES = ["tiny", "small", "unused", "medium", "large"]
+ROWS = 60
 
 
 def random_frame(seed):
@@ -92,7 +93,8 @@ def test_the_intervals_of_cut_are_keys():
 
 @pytest.mark.parametrize("other", [["a", "b"], ["c", "a"]], ids=["opposite", "incomplete"])
 def test_categories_without_one_order_cannot_be_sorted_but_match_by_value(other):
-    left, right = sizes(["a", "b"], ["b", "a"]), sizes(["a"], other)
+    left = sizes(["a", "b"], ["b", "a"])
+    right = sizes(["a"], other)
     for use in lambda both: both.sort("size").take_all(), lambda both: both.max("size"):
         with pytest.raises(ValueError, match="do not determine one order"):
             use(left.union(right))

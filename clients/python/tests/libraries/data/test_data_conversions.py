@@ -16,7 +16,9 @@ from mobula.data.expressions import col
 
 def through(batch_format, fn, values, batch_size=None):
     """Runs a function in this process on a block with the column "v", and returns that column of the result."""
-    function, blocks, context = functions.Function("test", fn, {}), [pa.table({"v": values})], TaskContext(0, 1 << 20)
+    function = functions.Function("test", fn, {})
+    blocks = [pa.table({"v": values})]
+    context = TaskContext(0, 1 << 20)
     if batch_format == "rows":
         return tables.concat(list(functions.map_rows(function, False, blocks, context)))["v"]
     return tables.concat(list(functions.map_batches(function, batch_size, batch_format, True, blocks, context)))["v"]

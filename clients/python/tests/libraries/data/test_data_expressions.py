@@ -65,7 +65,8 @@ def test_a_class_as_udf_is_constructed_once_in_each_actor(tmp_path):
     class Add:
         def __init__(self, amount, *, folder):
             (folder / f"{amount} {os.urandom(4).hex()}").touch()
-            self.amount, self.result = amount, np.zeros(1, np.int32)
+            self.amount = amount
+            self.result = np.zeros(1, np.int32)
 
         def __call__(self, numbers):
             self.result[:] = numbers.to_numpy() + self.amount
@@ -75,7 +76,8 @@ def test_a_class_as_udf_is_constructed_once_in_each_actor(tmp_path):
     async def double(numbers):
         return pc.multiply(numbers, 2)
 
-    one, ten = Add(1, folder=tmp_path), Add(10, folder=tmp_path)
+    one = Add(1, folder=tmp_path)
+    ten = Add(10, folder=tmp_path)
     plan = data.from_items(range(6)).with_column("n", double(ten(one(col("item")))) + one(col("item")), concurrency=1)
     assert values(plan, "n") == [2 * (n + 11) + n + 1 for n in range(6)]
     assert sorted(path.name.split()[0] for path in tmp_path.iterdir()) == ["1", "10"]

@@ -20,7 +20,8 @@ def ids(dataset):
 
 
 def test_mix_follows_its_weights_until_it_stops():
-    first, second = data.range(6, override_num_blocks=6), data.from_items([{"id": -1}] * 5)
+    first = data.range(6, override_num_blocks=6)
+    second = data.from_items([{"id": -1}] * 5)
     assert ids(first.mix(second, weights=[3, 1])) == [0, -1, 1, 2, 3, -1, 4, 5, -1, -1, -1]
     assert ids(first.mix(second, weights=[3, 1], stopping_condition=data.MixStoppingCondition.STOP_ON_SHORTEST)) == [0, -1, 1, 2, 3, -1, 4, 5]
     for weights in [1], [1, 0], [1, float("nan")]:
@@ -47,7 +48,9 @@ def test_a_udf_after_groupby_sees_whole_groups():
 
 @pytest.mark.parametrize("blocks", [1, 5])
 def test_approximate_aggregations_stay_within_their_bounds(blocks):
-    rng, rows, quantiles = np.random.default_rng(blocks), 4000, np.linspace(0, 1, 41)
+    rng = np.random.default_rng(blocks)
+    rows = 4000
+    quantiles = np.linspace(0, 1, 41)
     frame = pd.DataFrame({"x": rng.lognormal(size=rows), "word": rng.zipf(1.3, rows)})
     frame["words"] = [[word, word] for word in frame.word]
     got = data.from_pandas(frame, blocks).aggregate(
@@ -57,7 +60,8 @@ def test_approximate_aggregations_stay_within_their_bounds(blocks):
     )
     assert np.searchsorted(np.sort(frame.x), got["quantiles"]) / rows == pytest.approx(quantiles, abs=1 / 50)
     assert got["quantiles"][::40] == [frame.x.min(), frame.x.max()]
-    counts, found = frame.word.value_counts(), {each["word"]: each["count"] for each in got["top"]}
+    counts = frame.word.value_counts()
+    found = {each["word"]: each["count"] for each in got["top"]}
     assert len(found) <= 32 * blocks and all(0 <= count - found.get(word, 0) <= rows / 32 for word, count in counts.items())
     assert got["approx_topk(words)"] == [{"words": 1, "count": 2 * counts[1]}]
 

@@ -38,7 +38,8 @@ def test_a_provider_names_every_file(tmp_path):
 def test_read_parquet_skips_paths_and_decodes_tensors(tmp_path):
     pq.write_table(pa.table({"v": [np.arange(4, dtype="int16").tobytes()]}), tmp_path / "good.parquet")
     (tmp_path / "bad.parquet").write_text("broken")
-    gone, options = tmp_path / "gone.parquet", {"tensor_column_schema": {"v": (np.int16, (2, 2))}, "merge_schema": True}
+    gone = tmp_path / "gone.parquet"
+    options = {"tensor_column_schema": {"v": (np.int16, (2, 2))}, "merge_schema": True}
     rows = data.read_parquet([tmp_path, gone], skip_paths=[tmp_path / "bad.parquet", gone], **options)
     assert rows.take_batch()["v"].tolist() == [[[0, 1], [2, 3]]]
 

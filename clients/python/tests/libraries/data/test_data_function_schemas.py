@@ -30,7 +30,8 @@ def test_rows_that_are_taken_have_one_schema(blocks):
 
 @each_cut
 def test_an_iteration_keeps_the_columns_and_types_that_it_has_begun_with(blocks, caplog):
-    dataset, expected = returned([{"n": 0.5, "note": "a"}, {"n": 1}, {"note": None, "n": 2}, {"n": 3}], blocks), [0.5, 1.0, 2.0, 3.0]
+    dataset = returned([{"n": 0.5, "note": "a"}, {"n": 1}, {"note": None, "n": 2}, {"n": 3}], blocks)
+    expected = [0.5, 1.0, 2.0, 3.0]
     assert repr(list(dataset.iter_rows())) == repr([{"n": n, "note": "a" if n < 1 else None} for n in expected])
     assert [(list(batch), batch["n"].dtype) for batch in dataset.iter_batches(batch_size=1)] == [(["n", "note"], "float64")] * 4
     assert "materialize()" not in caplog.text

@@ -85,7 +85,8 @@ def test_keys_are_sorted_as_arrow_sorts_them(kind, seed):
         keys = pa.table({name: drawn(rng, values, rows) for name, values in key_domains(rng, kind).items()})
         descending = (rng.random(keys.num_columns) < 0.5).tolist()
         ways = [(name, "descending" if down else "ascending") for name, down in zip(keys.column_names, descending, strict=True)]
-        order, expected = SortedKeys(keys, descending), pc.sort_indices(keys.combine_chunks(), sort_keys=ways)
+        order = SortedKeys(keys, descending)
+        expected = pc.sort_indices(keys.combine_chunks(), sort_keys=ways)
         assert order.rows.tolist() == expected.to_pylist()
         ordered = zip(*map(comparable, keys.take(expected).columns), strict=True)
         assert order.starts().tolist() == [one != other for one, other in itertools.pairwise([None, *ordered])]
@@ -96,7 +97,8 @@ def test_keys_are_sorted_as_arrow_sorts_them(kind, seed):
 def test_groups_are_reduced_as_arrow_reduces_them(kind, seed):
     rng = np.random.default_rng([seed, KINDS.index(kind)])
     for function, skip_nulls, count in itertools.product(["sum", "min", "max", "count"], [True, False], [2, 30, 90]):
-        ids, some = rng.permutation(100) % count, drawn(rng, domain(rng, kind), 100)
+        ids = rng.permutation(100) % count
+        some = drawn(rng, domain(rng, kind), 100)
         options = None if function == "count" else pc.ScalarAggregateOptions(skip_nulls=skip_nulls)
         for values in some, pa.nulls(100, some.type):
             grouped = pa.table({"id": ids, "v": values}).group_by("id", use_threads=False)
@@ -117,15 +119,19 @@ def test_blocks_are_joined_as_duckdb_joins_them(sql, kind, seed):
         )
         names = ["b"] if how not in JOINS else ["a"] if how.endswith(("semi", "anti")) else ["a", "b"]
         sides = f"l {JOINS[how]} JOIN r" if how in JOINS else f"r {JOINS[how.replace('right', 'left')]} JOIN l"
-        keys, numbers, order = ", ".join(domains), ", ".join(names), Order(list(domains))
+        keys = ", ".join(domains)
+        numbers = ", ".join(names)
+        order = Order(list(domains))
         expected = sql(f"SELECT {numbers} FROM {sides} USING ({keys}) ORDER BY {keys}, {numbers}", l=left, r=right)
         assert Join(how, order, order, "", "")(left, right).select(names).to_pydict() == expected.to_pydict(), how
 
 
 def test_a_join_with_a_small_side_sorts_only_rows_that_may_match(monkeypatch):
-    sizes, order = [], Order(["k"])
+    sizes = []
+    order = Order(["k"])
     monkeypatch.setattr(matching, "SortedKeys", lambda keys: sizes.append(len(keys)) or SortedKeys(keys))
-    large, small = pa.table({"k": np.arange(1000)}), pa.table({"k": pa.array([7, 3, -1], pa.int8())})
+    large = pa.table({"k": np.arange(1000)})
+    small = pa.table({"k": pa.array([7, 3, -1], pa.int8())})
     for sides in (large, small), (small, large):
         assert Join("inner", order, order, "", "")(*sides)["k"].to_pylist() == [3, 7]
     assert sizes == [5, 5]
@@ -133,7 +139,8 @@ def test_a_join_with_a_small_side_sorts_only_rows_that_may_match(monkeypatch):
 
 @pytest.mark.parametrize("kind", [pa.decimal32(8, 1), pa.decimal64(12, 1)], ids=str)
 def test_narrow_decimals_are_keys(kind):
-    table, order = pa.table({"k": pa.array([Decimal("2.5"), None, Decimal(-1)], kind)}), Order(["k"])
+    table = pa.table({"k": pa.array([Decimal("2.5"), None, Decimal(-1)], kind)})
+    order = Order(["k"])
     assert order.sort(table) == table.take([2, 0, 1])
     assert Join("inner", order, order, "", "")(table, table) == table.take([2, 0])
 
@@ -159,7 +166,8 @@ def assert_table(dataset, expected):
 @pytest.mark.parametrize("kind", ["int64", "float64", "string"])
 def test_datasets_with_many_keys_give_what_duckdb_gives(sql, kind, seed):
     rng = np.random.default_rng(seed)
-    table, other = many_keys(rng, kind, 60_000), many_keys(rng, kind, 5000).rename_columns(["k", "w", "other"])
+    table = many_keys(rng, kind, 60_000)
+    other = many_keys(rng, kind, 5000).rename_columns(["k", "w", "other"])
     blocks = [table[:1], table[1:500], table[500:30_000], table[30_000:]]
     assert [Groups(block, ["k"]).is_sorted for block in blocks] == [False, False, True, True]
     rows = data.from_arrow(blocks)

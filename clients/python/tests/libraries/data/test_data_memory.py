@@ -34,7 +34,8 @@ def test_a_task_that_gives_ten_stores_waits_for_its_reader(small_store, tmp_path
                 log.write(b".")
             yield {"x": np.ones(1 << 17)}
 
-    plan, read = data.from_items([1, 2]).map_batches(megabytes), 0
+    plan = data.from_items([1, 2]).map_batches(megabytes)
+    read = 0
     for read, _ in enumerate(plan.iter_batches(batch_size=1 << 17), 1):
         assert made.stat().st_size - read < 50  # the budget of 20 MiB, and a few blocks of 2.5 MiB for each task
         if read == 100:
@@ -76,7 +77,8 @@ def test_blocks_that_are_lost_with_a_node_cover_the_same_rows_or_are_an_error(cl
     cluster.add_node(num_cpus=1)
     other = cluster.add_node(num_cpus=1)
     with mobula.init(address=cluster.address):
-        numbers, there = data.range(300, override_num_blocks=1), NodeAffinitySchedulingStrategy(other.node_id, soft=True)
+        numbers = data.range(300, override_num_blocks=1)
+        there = NodeAffinitySchedulingStrategy(other.node_id, soft=True)
         numbers.context.target_max_block_size = 1 << 20
         similar, smaller = (numbers.map(partial(answer, (10_000, size)), scheduling_strategy=there).materialize() for size in (11_000, 5000))
         (tmp_path / "lost").touch()

@@ -72,7 +72,9 @@ def test_the_options_of_tasks_and_actors_reach_the_runtime(fn, options, node, mo
 
 def test_every_operator_hands_on_its_options(node, tmp_path):
     pq.write_table(pa.table({"id": [1]}), tmp_path / "a.parquet")
-    rows, file, folder = table(id=[1]), tmp_path / "a.parquet", tmp_path / "out"
+    rows = table(id=[1])
+    file = tmp_path / "a.parquet"
+    folder = tmp_path / "out"
     operators = [
         *(lambda read=read, **options: read(file, **options) for read in (data.read_csv, data.read_json, data.read_parquet, data.read_text)),
         *(lambda read=read, **options: read(file, **options) for read in (data.read_binary_files, data.read_images, data.read_numpy)),
@@ -235,7 +237,8 @@ def test_sources_of_values_are_cut_as_asked(node):
 @pytest.mark.parametrize(("method", "result"), [("sum", 4), ("min", 1), ("max", 3), ("mean", 2), ("std", math.sqrt(2))])
 def test_options_of_the_methods_that_aggregate(method, result, node):
     rows = table(k=[0, 0, 0], v=[1, None, 3], other=[5, 5, 5])
-    total, grouped = getattr(rows, method), getattr(rows.groupby("k"), method)
+    total = getattr(rows, method)
+    grouped = getattr(rows.groupby("k"), method)
     assert [total(on="v"), total(on="v", ignore_nulls=False)] == [pytest.approx(result), None]
     assert grouped(on="v").take_all() == [{"k": 0, f"{method}(v)": pytest.approx(result)}]
     assert values(grouped(on="v", ignore_nulls=False), f"{method}(v)") == [None]
@@ -311,7 +314,8 @@ def test_a_task_context_keeps_the_choices_of_its_steps():
 def test_options_of_preprocessors(node):
     torch = pytest.importorskip("torch")
     columns = {"x": [1.0, 2.0, 2.0, 5.0], "y": [3.0, 2.0, 6.0, 0.0], "gaps": [None, 1.0, 1.0, 4.0], "text": ["a-b", "c", "c", "c"]}
-    rows, out = table(**columns), {"output_columns": ["out"]}
+    rows = table(**columns)
+    out = {"output_columns": ["out"]}
     cases = [
         (preprocessors.Categorizer(["text"], max_categories={"text": 1}, **out), [None, "c", "c", "c"]),
         (preprocessors.LabelEncoder("text", output_column="out"), [0, 1, 1, 1]),
@@ -429,7 +433,8 @@ def test_options_of_each_writer(node, tmp_path):
     (path,) = files(
         rows.write_parquet, compression="zstd", compression_level=1, row_group_size=5000, arrow_parquet_args_fn=lambda: {"version": "1.0"}
     )
-    footer, size = pq.read_metadata(path), path.stat().st_size
+    footer = pq.read_metadata(path)
+    size = path.stat().st_size
     assert (footer.num_row_groups, footer.format_version, footer.row_group(0).column(0).compression) == (2, "1.0", "ZSTD")
     assert files(rows.write_parquet, compression="zstd", compression_level=-50, row_group_size=5000, version="1.0")[0].stat().st_size > size
     two = rows.limit(2)
@@ -485,7 +490,9 @@ def test_hooks_of_sources_and_sinks(node, tmp_path):
         def on_write_start(self):
             self.events.append("started")
 
-    rows, sink, older = data.read_datasource(Source(), override_num_blocks=4), Sink(), OlderSink()
+    rows = data.read_datasource(Source(), override_num_blocks=4)
+    sink = Sink()
+    older = OlderSink()
     rows.write_datasink(sink)
     assert (rows.input_files(), sink.events) == (["0.bin", "1.bin", "2.bin", "3.bin"], [["id"], [(1, 2), (1, 2)]])
     assert "ReadMine" in rows.stats() and "WriteYours" in rows.stats()

@@ -50,7 +50,9 @@ class Job:
     """A write of a few rows on one CPU, so that each row is a portion and they run in order."""
 
     def __init__(self, folder):
-        self.folder, self.out, self.checkpoint = folder, folder / "out", folder / "checkpoint"
+        self.folder = folder
+        self.out = folder / "out"
+        self.checkpoint = folder / "checkpoint"
         (folder / "in").mkdir()
         self.add_input("a", range(ROWS))
 
@@ -235,7 +237,8 @@ def test_without_a_batch_size_each_block_is_one_batch(job):
 
 def test_the_written_ids_are_freed_once_their_rows_are_skipped(job, monkeypatch):
     job.interrupt(job.run)
-    kept, unwritten = [], portions.unwritten
+    kept = []
+    unwritten = portions.unwritten
 
     def watched(run, read, id_column, written, rows):
         kept.append(len(written))
@@ -252,7 +255,8 @@ def test_the_written_ids_are_freed_once_their_rows_are_skipped(job, monkeypatch)
 def test_a_change_is_an_error_that_names_it(job):
     weights = np.ones(10_000)
     job.interrupt(lambda: job.run(weights=weights))
-    ds, other = job.dataset(weights), weights.copy()
+    ds = job.dataset(weights)
+    other = weights.copy()
     other[5000] = 2
     changes = {
         "the variable weights of .*weigh has changed": lambda: job.run(weights=other),
@@ -281,7 +285,8 @@ def test_a_new_version_accepts_a_change_and_keeps_the_rows(job):
 @pytest.mark.extended
 def test_any_damaged_or_missing_file_is_an_error(job):
     job.interrupt()
-    own, outputs = [path for path in job.checkpoint.glob("*/*") if path.name != "owner"], list(job.out.glob("*/*"))
+    own = [path for path in job.checkpoint.glob("*/*") if path.name != "owner"]
+    outputs = list(job.out.glob("*/*"))
     assert len(own) == 6 and len(outputs) == 4
     for path in [*sorted(own)[3:], outputs[0]]:
         content = path.read_bytes()
@@ -340,12 +345,14 @@ def test_a_set_of_keys_agrees_with_a_list_also_if_hashes_begin_alike(words):
     draw = np.random.default_rng(0)
     for size in range(40):
         given, asked = (from_bytes(draw.integers(-4, 4, count * words).tobytes(), 8 * words) for count in (size, 100))
-        keys, counts = KeySet(np.array_split(given, 3)), np.array([given.tolist().count(key) for key in asked.tolist()])
+        keys = KeySet(np.array_split(given, 3))
+        counts = np.array([given.tolist().count(key) for key in asked.tolist()])
         assert np.array_equal(keys.contains(asked), counts > 0) and np.array_equal(keys.repeated().contains(asked), counts > 1)
 
 
 def test_what_cannot_resume_is_refused(job):
-    ds, tolerant = job.dataset(), job.dataset()
+    ds = job.dataset()
+    tolerant = job.dataset()
     tolerant.context.max_errored_blocks = 1
     sources = [data.from_items([{"id": 1}]), data.read_sql("", dict), data.read_parquet(job.folder / "in", shuffle="files")]
     plans = [ds.limit(2), ds.random_shuffle(), ds.sort("id"), ds.repartition(1), ds.union(ds), ds.with_column("r", random()), tolerant]

@@ -41,7 +41,8 @@ def attempt(monkeypatch):
 
 @pytest.mark.parametrize("seed", [pytest.param(seed, marks=pytest.mark.slow if seed else []) for seed in range(30)])
 def test_random_plans_resume_after_crashes(node, attempt, tmp_path, seed):
-    plan, draw = Plan(tmp_path, seed).create(), random.Random(seed)
+    plan = Plan(tmp_path, seed).create()
+    draw = random.Random(seed)
     crashes = sum(not attempt(plan, draw.randrange(1, 90), draw.randint(1, 3)) for _ in range(4))
     assert attempt(plan, None, 2)
     plan.check(repeated_max=crashes * (20 + plan.rows // 10))
@@ -67,7 +68,8 @@ def test_a_write_resumes_after_a_crash_at_each_file_operation(node, attempt, tmp
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("seed", range(100, 106))
 def test_random_plans_resume_after_kills_of_the_driver_its_node_and_the_cluster(binary, tmp_path, seed):
-    plan, draw = Plan(tmp_path, seed, rows=1000).create(), random.Random(seed)
+    plan = Plan(tmp_path, seed, rows=1000).create()
+    draw = random.Random(seed)
     with nodes(binary) as group:
         head = member = None
         for number, victim in enumerate([*draw.sample(["driver", "node", "cluster"], 3), "driver", None]):

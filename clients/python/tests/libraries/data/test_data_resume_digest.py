@@ -138,7 +138,8 @@ def values_with(x):
     class Private(pydantic.BaseModel):
         _value: int = x
 
-    slots, cycle = Slots(), [x]
+    slots = Slots()
+    cycle = [x]
     slots.value = x
     cycle.append(cycle)
     return [

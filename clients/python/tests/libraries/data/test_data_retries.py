@@ -58,12 +58,14 @@ def assert_each_once(rows):
 @pytest.mark.usefixtures("node")
 @pytest.mark.parametrize(("operator", "workers", "seed"), CASES)
 def test_each_row_counts_once_when_workers_die_at_random_rows(operator, workers, seed, killer):
-    rng, compute = random.Random(f"{operator} {workers} {seed}"), data.ActorPoolStrategy(size=1) if workers == "actors" else None
+    rng = random.Random(f"{operator} {workers} {seed}")
+    compute = data.ActorPoolStrategy(size=1) if workers == "actors" else None
     kill = killer(rng.sample(range(ROWS // 5, ROWS), 2))
     sizes = rng.sample([100, 250, 700], 3)
 
     def answers(number, most=3):
-        size, copies = sizes[kill(number)], random.SystemRandom().randint(1, most)
+        size = sizes[kill(number)]
+        copies = random.SystemRandom().randint(1, most)
         return [{"id": number, "copy": copy, "copies": copies, "text": "x" * size} for copy in range(copies)]
 
     def of_batch(batch):

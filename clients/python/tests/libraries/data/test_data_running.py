@@ -248,7 +248,9 @@ def test_a_mistake_is_named(mistake, words):
 
 def test_a_setting_that_is_a_hint_is_accepted_and_a_misspelt_one_is_refused():
     context = data.DataContext()
-    context.use_polars, context.checkpoint_config, context.execution_options.locality_with_output = True, None, True
+    context.use_polars = True
+    context.checkpoint_config = None
+    context.execution_options.locality_with_output = True
     context.use_streaming_executor = context.optimize_fuse_stages = True  # as programs for earlier versions of Ray do
     with pytest.raises(ValueError, match=r"DataContext.max_error_blocks.*--libraries=ray"):
         context.max_error_blocks = 1

@@ -84,7 +84,8 @@ def test_the_priority_of_an_operator_orders_it_within_its_job():
 
     without_cpu = mobula.remote(type("Counter", (), {})).remote()
     mobula.get(without_cpu.__ray_ready__.remote())
-    release, runs = hold_with_task(), []
+    release = hold_with_task()
+    runs = []
     with ThreadPoolExecutor(2) as threads:
         try:
             for fn, priority in (last, -1), (first, 1):

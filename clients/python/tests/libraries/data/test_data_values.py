@@ -36,7 +36,8 @@ def reordered(order, batch):
 def check_unchanged(kind, seed):
     for nulls in 0, 0.3, 1:
         block = pa.table({"v": random_column(kind, seed, ROWS + 1, nulls).slice(1), "n": range(ROWS)})
-        every, order = np.arange(ROWS), np.random.default_rng(seed).integers(ROWS, size=7)
+        every = np.arange(ROWS)
+        order = np.random.default_rng(seed).integers(ROWS, size=7)
         results = {
             "map": (applied(functions.map_rows, lambda row: row, False, block=block), every),
             "flat_map": (applied(functions.map_rows, lambda row: [row] * (row["n"] % 3), True, block=block), every.repeat(every % 3)),
@@ -83,7 +84,8 @@ def through(batch_format, fn, **named):
 
 @pytest.mark.parametrize("batch_format", ["numpy", "pandas"])
 def test_arithmetic_keeps_null_and_nan_apart(batch_format):
-    x, n = [1.0, None, math.nan], [3, None, 5]
+    x = [1.0, None, math.nan]
+    n = [3, None, 5]
     result = through(batch_format, lambda b: {"x": -b["x"], "y": (b["x"] * 2).astype("float32"), "n": b["n"] + 1, "half": b["n"] / 2}, x=x, n=n)
     expected = {"x": [-1.0, None, math.nan], "y": [2.0, None, math.nan], "n": [4, None, 6], "half": [1.5, None, 2.5]}
     assert repr(result.to_pydict()) == repr(expected)
@@ -113,7 +115,8 @@ def test_a_change_in_place_is_not_undone():
 
 def test_changed_times_keep_zone_and_nanoseconds():
     at = pd.Timestamp("2024-01-02 09:00:00.000000100", tz="Asia/Tokyo")
-    times, later = pa.array([at], pa.timestamp("ns", "Asia/Tokyo")), str(at + pd.Timedelta(1, "s"))
+    times = pa.array([at], pa.timestamp("ns", "Asia/Tokyo"))
+    later = str(at + pd.Timedelta(1, "s"))
     assert str(through("numpy", lambda b: {"at": b["at"] + np.timedelta64(1, "s")}, at=times)["at"][0].as_py()) == later
     assert str(through("numpy", lambda b: {"renamed": b["at"]}, at=times)["renamed"][0].as_py()) == str(at)
     moved = through("rows", lambda row: {"new": row["at"] + pd.Timedelta(1, "s"), "nested": [{"at": row["at"]}]}, at=times).to_pylist()[0]
@@ -169,7 +172,8 @@ def test_a_block_without_values_does_not_decide_the_type_of_a_column():
 
 @pytest.mark.parametrize("block_bytes", [1, 1 << 20])
 def test_a_function_may_fill_the_same_memory_in_each_call(block_bytes):
-    array, items = np.zeros(1, np.int64), [0]
+    array = np.zeros(1, np.int64)
+    items = [0]
 
     def of_row(row):
         array[0] = items[0] = row["n"]

@@ -85,8 +85,11 @@ class Comparison:
     """Collects the problems and the refused names of one library."""
 
     def __init__(self, listed=(), created_by_the_library=()):
-        self.problems, self.refused = [], []
-        self._listed, self._created_by_the_library, self._seen = listed, created_by_the_library, set()
+        self.problems = []
+        self.refused = []
+        self._listed = listed
+        self._created_by_the_library = created_by_the_library
+        self._seen = set()
 
     def name(self, path, description):
         module, _, name = path.rpartition(".")
@@ -153,7 +156,8 @@ class Comparison:
         positional = [each.name for each in ours if each.kind in (each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD)]
         unread = unread_parameters(function)
         for index, parameter in enumerate(theirs):
-            name, kind = parameter["name"], parameter["kind"]
+            name = parameter["name"]
+            kind = parameter["kind"]
             if name.startswith("_") or kind in ("VAR_POSITIONAL", "POSITIONAL_ONLY"):
                 continue
             if name in unread and (value.__qualname__, name) not in self._listed:

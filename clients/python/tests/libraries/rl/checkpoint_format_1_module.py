@@ -15,7 +15,8 @@ class Signs(rl.MultiAgentEnv):
     """Pays each agent for naming the sign that it was shown."""
 
     possible_agents = ("a", "b")
-    observation_space, action_space = spaces.Dict(sign=spaces.Discrete(2)), spaces.Discrete(2)
+    observation_space = spaces.Dict(sign=spaces.Discrete(2))
+    action_space = spaces.Discrete(2)
 
     def reset(self, *, seed=None, options=None):
         gymnasium.Env.reset(self, seed=seed)

@@ -33,10 +33,12 @@ def train_until(algorithm, good, iterations=60):
 class Count(gymnasium.Env):
     """Observations and rewards count the steps, in one array that is used again."""
 
-    observation_space, action_space = spaces.Box(0, np.inf, (1,)), spaces.Discrete(2)
+    observation_space = spaces.Box(0, np.inf, (1,))
+    action_space = spaces.Discrete(2)
 
     def __init__(self, config):
-        self.config, self.state = config, np.zeros(1, np.float32)
+        self.config = config
+        self.state = np.zeros(1, np.float32)
 
     def reset(self, *, seed=None, options=None):
         self.state[0] = 0
@@ -58,7 +60,8 @@ class Guess(gymnasium.Env):
     action_space = spaces.Discrete(2)
 
     def __init__(self, config):
-        self.observation_space, self.signs = config.get("space", spaces.Discrete(2)), config.get("signs", [0, 1])
+        self.observation_space = config.get("space", spaces.Discrete(2))
+        self.signs = config.get("signs", [0, 1])
 
     def reset(self, *, seed=None, options=None):
         super().reset(seed=seed)
@@ -76,7 +79,8 @@ def guesses(algorithm, signs=(0, 1)):
 class Noisy(gymnasium.Env):
     """Episodes of random length that draw from the environment's generator and from the global ones."""
 
-    observation_space, action_space = spaces.Box(-np.inf, np.inf, (4,)), spaces.Discrete(2)
+    observation_space = spaces.Box(-np.inf, np.inf, (4,))
+    action_space = spaces.Discrete(2)
 
     def reset(self, *, seed=None, options=None):
         super().reset(seed=seed)

@@ -47,7 +47,9 @@ class Zoo(pettingzoo.ParallelEnv):
     """In each of three rounds "a" is paid for 0 and "b" for 1."""
 
     def __init__(self):
-        self.metadata, self.render_mode, self.possible_agents = {}, None, ["a", "b"]
+        self.metadata = {}
+        self.render_mode = None
+        self.possible_agents = ["a", "b"]
 
     def observation_space(self, agent):
         return spaces.Discrete(2)
@@ -55,7 +57,8 @@ class Zoo(pettingzoo.ParallelEnv):
     action_space = observation_space
 
     def reset(self, seed=None, options=None):
-        self.agents, self.round = ["a", "b"], 0
+        self.agents = ["a", "b"]
+        self.round = 0
         return {"a": 0, "b": 1}, {"a": {}, "b": {}}
 
     def step(self, actions):

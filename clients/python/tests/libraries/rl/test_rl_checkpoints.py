@@ -79,7 +79,8 @@ def test_a_checkpoint_of_the_first_format_with_a_users_module_restores_everythin
             np.testing.assert_allclose(policy.compute_actions([{"sign": 0}, {"sign": 1}])[2]["q_values"], expected, atol=1e-5)
         for part, value in stored["policies"][name]["weights"].items():
             np.testing.assert_equal(state["policies"][name]["weights"][part], value)
-        learner, stored_learner = state["learners"][name], stored["learners"][name]
+        learner = state["learners"][name]
+        stored_learner = stored["learners"][name]
         assert (learner["updates"], learner["target_at"]) == (81, stored_learner["target_at"])
         for key in ("mean", "squares"):  # that format also had entries for the 8 numbers in the buffers of "a"
             np.testing.assert_equal(learner[key], stored_learner[key][: -8 if name == "a" else None])

@@ -11,7 +11,8 @@ def test_the_loss_of_a_node_changes_nothing_that_is_learnt(cluster):
     second = cluster.add_node(num_cpus=2)
     mobula.init(address=cluster.address)
     config = small("ES", tree_fan_out=1, adam_epsilon=0.01)
-    alone, spread = config.build(), config.env_runners(num_env_runners=3).build()
+    alone = config.build()
+    spread = config.env_runners(num_env_runners=3).build()
     spread.train()
     assert len(set(spread.workers.foreach_worker(lambda _: mobula.get_runtime_context().get_node_id()))) == 2
     cluster.add_node(num_cpus=2)

@@ -279,7 +279,8 @@ OTHER_NAMES = {
 def test_another_name_sets_the_same_setting():
     for setting, names in OTHER_NAMES.items():
         for name in names.split():
-            config, value = rl.PPOConfig() if setting in rl.PPOConfig() else rl.DQNConfig(), 1 if setting == "num_learners" else object()
+            config = rl.PPOConfig() if setting in rl.PPOConfig() else rl.DQNConfig()
+            value = 1 if setting == "num_learners" else object()
             assert vars(config.training(**{name: value}))[setting] is value
 
 
@@ -461,7 +462,8 @@ def test_an_episode_returns_the_steps_of_the_named_agent():
     ],
 )
 def test_logged_values_are_reduced(options, expected):
-    logger, results = rl.MetricsLogger(), [{}, {}]
+    logger = rl.MetricsLogger()
+    results = [{}, {}]
     for values, result in zip([[1, 2, 3], [4]], results, strict=True):
         for value in values:
             logger.log_value("x", value, **options)
@@ -543,7 +545,9 @@ def test_the_time_limit_of_an_older_environment_truncates(info, terminated):
             return 0, 0.0, True, info
 
     class Pair(rl.MultiAgentEnv):
-        possible_agents, observation_space, action_space = ("a", "b"), spaces.Discrete(2), spaces.Discrete(2)
+        possible_agents = ("a", "b")
+        observation_space = spaces.Discrete(2)
+        action_space = spaces.Discrete(2)
 
         def __init__(self, config):
             self.config = config

@@ -56,7 +56,9 @@ def assert_derived(gradient, figures, loss, module):
 @pytest.mark.parametrize("model", [{}, {"vf_share_layers": True, "head_fcnet_hiddens": [7], "free_log_std": True}, {"fcnet_hiddens": []}])
 def test_the_networks_in_numpy_and_in_torch_are_one(activation, model):
     policy = learner_of("PPO", ACTIONS["box"][0], model={"fcnet_activation": activation, **model}).policy
-    rows, by_outputs, by_values = noise(policy, ROWS, 5), noise(policy, ROWS, 4), noise(policy, ROWS)
+    rows = noise(policy, ROWS, 5)
+    by_outputs = noise(policy, ROWS, 4)
+    by_values = noise(policy, ROWS)
     results = [
         (network.infer(rows), *network.forward(rows), network.backward(by_outputs, by_values)) for network in (policy.network, twin_of(policy))
     ]
@@ -67,9 +69,13 @@ def test_the_networks_in_numpy_and_in_torch_are_one(activation, model):
 @pytest.mark.parametrize(("space", "family"), ACTIONS.values(), ids=ACTIONS)
 def test_the_loss_of_ppo(space, family):
     learner = learner_of("PPO", space, clip_param=0.2, vf_loss_coeff=0.7, kl_coeff=0.3)
-    steps, module = steps_of(learner.policy), twin_of(learner.policy).module
+    steps = steps_of(learner.policy)
+    module = twin_of(learner.policy).module
     outputs, values = module(tensor(steps.observations), True)
-    new, old, actions, advantages = family(outputs), family(tensor(steps.outputs)), tensor(steps.actions), tensor(steps.advantages)
+    new = family(outputs)
+    old = family(tensor(steps.outputs))
+    actions = tensor(steps.actions)
+    advantages = tensor(steps.advantages)
     ratio = (new.log_prob(actions) - old.log_prob(actions)).sum(1).exp()
     loss = -torch.min(advantages * ratio, advantages * ratio.clamp(0.8, 1.2)) + 0.7 * ((values - tensor(steps.targets)) ** 2).clamp(max=10)
     loss = loss + (0.3 * distributions.kl_divergence(old, new) - 0.1 * new.entropy()).sum(1)
@@ -79,7 +85,8 @@ def test_the_loss_of_ppo(space, family):
 @pytest.mark.parametrize(("space", "family"), ACTIONS.values(), ids=ACTIONS)
 def test_the_loss_of_a3c(space, family):
     policy = learner_of("A3C", space).policy
-    steps, module = steps_of(policy), twin_of(policy).module
+    steps = steps_of(policy)
+    module = twin_of(policy).module
     outputs, values = module(tensor(steps.observations), True)
     gain = tensor(steps.advantages) @ family(outputs).log_prob(tensor(steps.actions)).sum(1)
     loss = -gain + 0.7 / 2 * ((values - tensor(steps.targets)) ** 2).sum() - 0.1 * family(outputs).entropy().sum()
@@ -89,11 +96,14 @@ def test_the_loss_of_a3c(space, family):
 @pytest.mark.parametrize(("dueling", "double_q", "kind"), [(True, True, "huber"), (False, False, "mse")])
 def test_the_loss_of_dqn(dueling, double_q, kind):
     learner = learner_of("DQN", spaces.Discrete(3), dueling=dueling, double_q=double_q, td_error_loss_fn=kind)
-    policy, online, target = learner.policy, twin_of(learner.policy).module, twin_of(learner.target).module
+    policy = learner.policy
+    online = twin_of(learner.policy).module
+    target = twin_of(learner.target).module
     batch = Transitions(
         noise(policy, ROWS, 5), policy.rng.integers(3, size=ROWS), noise(policy, ROWS), policy.rng.random(ROWS), noise(policy, ROWS, 5)
     )
-    importance, rows = policy.rng.random(ROWS), torch.arange(ROWS)
+    importance = policy.rng.random(ROWS)
+    rows = torch.arange(ROWS)
 
     def worth(module, observations):
         outputs, values = module(tensor(observations), dueling)
@@ -113,7 +123,8 @@ def test_adam_with_clipping_and_a_schedule(by, clip):
     adam = torch.optim.Adam([theirs], eps=1e-3)
     for step in range(300):
         gradient = noise(learner.policy, len(theirs)) * (step % 3)
-        theirs.grad, adam.param_groups[0]["lr"] = tensor(gradient), 0.01 * (1 - step / 300)
+        theirs.grad = tensor(gradient)
+        adam.param_groups[0]["lr"] = 0.01 * (1 - step / 300)
         clip([theirs], 1.5)
         adam.step()
         learner.descend(gradient, step, {})

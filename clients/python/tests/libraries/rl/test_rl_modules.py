@@ -107,7 +107,8 @@ def seen_by_a_module(**settings):
 @pytest.mark.parametrize("observation_filter", ["NoFilter", "MeanStdFilter"])
 def test_a_module_gets_discrete_observations_as_integers(observation_filter):
     module = seen_by_a_module(observation_filter=observation_filter)
-    (choices, box), choice = module.seen["b"], module.seen["a"]
+    (choices, box) = module.seen["b"]
+    choice = module.seen["a"]
     assert (module.observation_space, choice.dtype, choice.tolist(), choices.tolist()) == (SPACE, torch.int64, [-1], [[[1, 7]]])
     assert (box.tolist() == [[[0.5, 2]]]) == (observation_filter == "NoFilter")
 
@@ -184,7 +185,8 @@ def test_a_parameter_whose_data_is_replaced_still_learns():
             self.pi.weight.data = self.pi.weight.data.clamp(-9, 9)
             return self._forward(batch)
 
-    plain, clamped = build(Linear), build(Clamped)
+    plain = build(Linear)
+    clamped = build(Clamped)
     for algorithm in (plain, clamped):
         algorithm.train()
     np.testing.assert_equal(clamped.get_weights(), plain.get_weights())

@@ -7,7 +7,8 @@ from mobula import rl
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 
-SEEDS, PIECES = range(3), 5
+SEEDS = range(3)
+PIECES = 5
 MODEL = {"fcnet_hiddens": [64, 64], "vf_share_layers": False}
 PPO = {
     "lr": 1e-3,

@@ -36,7 +36,8 @@ class Model(TorchModelV2, nn.Module):
     def __init__(self, obs_space, action_space, num_outputs, model_config, name, key):
         TorchModelV2.__init__(self, obs_space, action_space, num_outputs, model_config, name)
         nn.Module.__init__(self)
-        self.key, self.inner = key, FullyConnectedNetwork(obs_space.original_space[key], action_space, num_outputs, model_config, name)
+        self.key = key
+        self.inner = FullyConnectedNetwork(obs_space.original_space[key], action_space, num_outputs, model_config, name)
 
     def forward(self, input_dict, state, seq_lens):
         return self.inner({"obs": input_dict["obs"][self.key]})
@@ -77,7 +78,8 @@ def test_images_are_read_by_convolutions(shape, filters):
 
 
 def test_a_network_in_numpy_can_be_read_and_written_through_torch():
-    source, algorithm = small(seed=1).build(), small().build()
+    source = small(seed=1).build()
+    algorithm = small().build()
     algorithm.get_policy().model.load_state_dict(source.get_module().state_dict())
     np.testing.assert_equal(algorithm.get_weights(), source.get_weights())
     assert sum(part.numel() for part in algorithm.get_module().parameters()) == 2 * 5 * 16 + 3 * 17

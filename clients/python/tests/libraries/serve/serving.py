@@ -54,7 +54,8 @@ def held(events, **options):
 @contextlib.contextmanager
 def asking(*questions):
     """Asks each question again and again, from before the block until after it, and gives the set of the answers."""
-    answers, stop = {question() for question in questions}, threading.Event()
+    answers = {question() for question in questions}
+    stop = threading.Event()
 
     def ask(question):
         while not stop.is_set():

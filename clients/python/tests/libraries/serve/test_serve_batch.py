@@ -25,7 +25,8 @@ async def test_instances_have_batches_of_their_own():
         async def who(self, xs):
             return [(self, len(xs))] * len(xs)
 
-    a, b = Model(), Model()
+    a = Model()
+    b = Model()
     assert await asyncio.gather(a.who(1), b.who(1), a.who(1)) == [(a, 2), (b, 1), (a, 2)]
 
 

@@ -37,7 +37,9 @@ def decide(target, replicas, *nodes, **options):
     return [(r.rank, r.node) for r in decision.start], [r.id for r in decision.stop]
 
 
-A, B, LEAVING = node("a"), node("b"), node("a", draining=True)
+A = node("a")
+B = node("b")
+LEAVING = node("a", draining=True)
 
 
 def test_replicas_spread_over_nodes_within_their_limits():
@@ -109,7 +111,8 @@ def test_ranks_stay_contiguous():
     [(None, ["b"], ["c"]), ("HeadOnly", ["c"], ["c"]), ("EveryNode", ["b", "c", "a"], ["c", "a"])],
 )
 def test_proxies_run_where_they_are_asked_for(location, at_first, after_drain):
-    settings, nodes = Settings(HTTPOptions(location=location), None, "", "b"), {"a": A, "b": B, "c": node("c", head=True)}
+    settings = Settings(HTTPOptions(location=location), None, "", "b")
+    nodes = {"a": A, "b": B, "c": node("c", head=True)}
     assert proxy_nodes(settings, nodes) == at_first
     assert proxy_nodes(settings, {**nodes, "b": node("b", draining=True)}) == after_drain
 
@@ -117,7 +120,9 @@ def test_proxies_run_where_they_are_asked_for(location, at_first, after_drain):
 def scale(loads, replicas, **options):
     """Returns the number of replicas after each second."""
     scaled = spec(autoscaling_config=AutoscalingConfig(**{"min_replicas": 0, "max_replicas": 8, "look_back_period_s": 0, **options}))
-    config, scaler, counts = scaled.config.autoscaling_config, Autoscaler(0), []
+    config = scaled.config.autoscaling_config
+    scaler = Autoscaler(0)
+    counts = []
     for now, load in enumerate(loads):
         scaler.observe(config, load, now)
         counts.append(replicas := scaler.decide(config, bounds_of(scaled, None), replicas, scaler.by_load(config), now))
@@ -146,7 +151,8 @@ def application(name, route, **more):
 
 
 def test_two_applications_can_swap_routes_but_not_share_one():
-    state, nodes = State(Settings(HTTPOptions(), None, "", "a")), {"a": A}
+    state = State(Settings(HTTPOptions(), None, "", "a"))
+    nodes = {"a": A}
     for app in (application("x", "/1"), application("y", "/2")):
         _applications.submit(state, app, 0)
     _applications.check(state, [application("x", "/2"), application("y", "/1")], [], nodes, None)
@@ -158,7 +164,8 @@ def test_two_applications_can_swap_routes_but_not_share_one():
 
 @pytest.mark.parametrize(("failures", "launcher"), [(0, "launcher"), (1, "second")])
 def test_the_same_file_gives_a_new_launcher_only_to_an_application_whose_replicas_fail(failures, launcher):
-    state, app = State(Settings(HTTPOptions(), None, "", "a")), application("app", "/", fingerprint="same")
+    state = State(Settings(HTTPOptions(), None, "", "a"))
+    app = application("app", "/", fingerprint="same")
     _applications.submit(state, app, 0)
     state.deployments["app/D"].failures = failures
     _applications.submit(state, dataclasses.replace(app, launcher="second"), 0)
@@ -170,7 +177,8 @@ def test_the_same_file_gives_a_new_launcher_only_to_an_application_whose_replica
 )
 def test_an_unchanged_application_is_deploying_until_it_follows_the_options_of_its_file(options, status):
     started_with = LoggingConfig(log_level="ERROR")
-    state, app = State(Settings(HTTPOptions(), started_with, "", "a")), application("app", "/", fingerprint="same")
+    state = State(Settings(HTTPOptions(), started_with, "", "a"))
+    app = application("app", "/", fingerprint="same")
     _applications.submit(state, app, 0)
     state.apps["app"].status = "RUNNING"
     _applications.apply_file(state, options)
@@ -196,7 +204,8 @@ def test_an_unchanged_application_is_deploying_until_it_follows_the_options_of_i
 )
 def test_a_snapshot_changes_exactly_when_the_stored_form_does(change):
     state = decode(zlib.compress(SAMPLE.read_bytes()))
-    stored, taken = encode(state), snapshot(state)
+    stored = encode(state)
+    taken = snapshot(state)
     change(state)
     assert (snapshot(state) == taken) == (encode(state) == stored)
 
@@ -238,7 +247,8 @@ def test_a_state_with_a_file_from_the_rest_api_has_the_third_format():
 
 @pytest.mark.parametrize("waits", [False, True])
 def test_a_new_application_has_its_route_at_once_and_only_one_from_the_rest_api_waits_without_a_limit(waits):
-    state, nodes = State(Settings(HTTPOptions(), None, "", "a")), {"a": node("a", free=0)}
+    state = State(Settings(HTTPOptions(), None, "", "a"))
+    nodes = {"a": node("a", free=0)}
     _applications.submit(state, AppSpec("app", "/", [spec()], "launcher", "1", waits_for_nodes=waits), 0)
     assert _applications.routes(state) == {"/": {"Name": "app", "Traffic": {"app/D": 1}}}
     state.deployments["app/D"].crowded_since = 1

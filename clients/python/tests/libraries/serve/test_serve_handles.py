@@ -47,9 +47,11 @@ def test_arguments_may_be_responses_and_refs():
     h = tools()
     assert h.add.remote(h.add.remote(1), method=h.add.remote(mobula.put(10))).result() == 13
     assert mobula.get(h.add.remote(1)._to_object_ref_sync()) == 2
-    good, bad = 0, "text"
+    good = 0
+    bad = "text"
     for _ in range(1100):  # more than Python's stack has room for
-        good, bad = h.add.remote(good), h.add.remote(bad)
+        good = h.add.remote(good)
+        bad = h.add.remote(bad)
     assert good.result() == 1100
     with pytest.raises(TypeError, match="concatenate"):
         bad.result()
@@ -106,7 +108,8 @@ def test_threads_and_tasks_share_the_replicas_within_their_limit():
 
 def test_only_the_call_inside_a_dying_replica_fails():
     h = tools(max_ongoing_requests=1)
-    fatal, behind = h.die.remote(), [h.add.remote(n) for n in range(10)]
+    fatal = h.die.remote()
+    behind = [h.add.remote(n) for n in range(10)]
     with pytest.raises(RayActorError):
         fatal.result()
     assert [response.result() for response in behind] == list(range(1, 11))
@@ -117,7 +120,8 @@ def test_time_limit_back_pressure_and_cancelling():
     h = serve.run(held(events, max_ongoing_requests=1, max_queued_requests=1))
     running = h.remote()
     mobula.get(events.wait.remote("began"))
-    queued, refused = h.remote(), h.remote()
+    queued = h.remote()
+    refused = h.remote()
     with pytest.raises(BackPressureError):
         refused.result()
     with pytest.raises(TimeoutError):
@@ -170,7 +174,8 @@ def test_a_cancelled_request_cancels_its_queued_calls(how):
     @serve.deployment
     class Shop:
         def __init__(self, bank):
-            self.bank, self.steps = bank, {name: asyncio.Event() for name in ("slow", "withdrawn", "cancelled", "last")}
+            self.bank = bank
+            self.steps = {name: asyncio.Event() for name in ("slow", "withdrawn", "cancelled", "last")}
 
         async def reached(self, step):
             await self.steps[step].wait()

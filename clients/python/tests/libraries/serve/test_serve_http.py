@@ -28,7 +28,8 @@ def test_what_is_returned_becomes_the_answer(url):
     import numpy as np
 
     point = dataclasses.make_dataclass("Point", ["x", "day"])
-    text, failed = "text/plain; charset=utf-8", (500, "text/plain; charset=utf-8", b"Internal Server Error")
+    text = "text/plain; charset=utf-8"
+    failed = (500, "text/plain; charset=utf-8", b"Internal Server Error")
     cases = [
         (lambda: {"a": [1, None]}, (200, "application/json", b'{"a":[1,null]}')),
         (lambda: [np.arange(2), np.float32(0.5)], (200, "application/json", b"[[0,1],0.5]")),

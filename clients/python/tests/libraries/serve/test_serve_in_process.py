@@ -19,7 +19,8 @@ def test_importing_serve_imports_the_modules_of_starlette(modules):
 
 
 def test_local_testing_mode_runs_an_application_in_this_process():
-    began, cancelled = threading.Event(), threading.Event()
+    began = threading.Event()
+    cancelled = threading.Event()
 
     @serve.deployment(user_config=10)
     class Model:
@@ -75,7 +76,8 @@ def test_local_testing_mode_runs_an_application_in_this_process():
 
 @pytest.mark.parametrize("limit", [1, 2])
 def test_models_that_are_loading_or_in_use_count_towards_the_limit(limit):
-    held, counts = set(), []
+    held = set()
+    counts = []
 
     class Model:
         def __init__(self, name):

@@ -25,7 +25,8 @@ def test_routers_dependencies_middleware_inheritance_and_lifespan(url, tmp_path)
         yield {"unit": "kg"}
         (tmp_path / "ended").touch()
 
-    api, router = FastAPI(lifespan=lifespan), APIRouter(prefix="/v1")
+    api = FastAPI(lifespan=lifespan)
+    router = APIRouter(prefix="/v1")
 
     @api.middleware("http")
     async def stamp(request, call_next):
@@ -86,7 +87,8 @@ def test_a_startup_that_fails_is_the_error_of_run(url):
 
 
 def test_websockets(url):
-    api, events = FastAPI(), new_events()
+    api = FastAPI()
+    events = new_events()
 
     @serve.deployment
     @serve.ingress(api)
@@ -125,13 +127,15 @@ def test_websockets(url):
 def test_locks_shared_method_names_and_overload_in_a_wrapped_and_mounted_application(url):
     class Limiter:
         def __init__(self):
-            self.lock, self.turn = threading.Lock(), threading.Condition()
+            self.lock = threading.Lock()
+            self.turn = threading.Condition()
 
         def __call__(self):
             with self.lock, self.turn, self.turn:
                 pass
 
-    api, inner = FastAPI(dependencies=[Depends(Limiter())]), FastAPI()
+    api = FastAPI(dependencies=[Depends(Limiter())])
+    inner = FastAPI()
     api.mount("/inner", inner)
 
     @serve.deployment

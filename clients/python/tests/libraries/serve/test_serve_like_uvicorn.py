@@ -141,7 +141,9 @@ def random_request(rng):
         return "".join(rng.choices(pieces, k=rng.randrange(6)))
 
     pieces = ["a", "B", "/", "//", "..", "%2F", "%2f", "%20", "%C3%A9", "%FF", "%25", "%0A", "+", ";", "=", "&", ":", "@", "|", "[", "{", "~", '"']
-    method, body, headers = rng.choice(METHODS), None, [("Host", rng.choice(["site.example", "site.example:81"])), ("X-Request-Id", "same")]
+    method = rng.choice(METHODS)
+    body = None
+    headers = [("Host", rng.choice(["site.example", "site.example:81"])), ("X-Request-Id", "same")]
     path = rng.choice(
         [
             *[f"/echo/{text(pieces)}?{text([*pieces, '?', '%'])}"] * 6,
@@ -154,7 +156,8 @@ def random_request(rng):
         ]
     )
     if path.startswith(("/items", "/form")):
-        method, body = "POST", rng.choice([b'{"a": 1}', b'{"a": "b"}', b"{", b"a=%C3%A9+b"])
+        method = "POST"
+        body = rng.choice([b'{"a": 1}', b'{"a": "b"}', b"{", b"a=%C3%A9+b"])
         headers.append(("Content-Type", rng.choice(["application/json", "application/x-www-form-urlencoded"])))
     elif path.startswith("/echo") and rng.random() < 0.5:
         body = rng.randbytes(rng.choice([0, 1, 1000, 200_000]))
@@ -191,7 +194,8 @@ def answer(url, method, path, headers, body):
 
 
 def test_random_requests_get_the_same_answers(servers):
-    rng, statuses = random.Random(SEED), set()
+    rng = random.Random(SEED)
+    statuses = set()
     for _ in range(REQUESTS):
         request = random_request(rng)
         expected = answer(servers["uvicorn"], *request)

@@ -26,7 +26,9 @@ VARIABLES = {"MOBULA_PYTHON": sys.executable, "RAY_AUTH_TOKEN": "the secret of t
 
 class Head:
     def __init__(self, group, node):
-        self.group, self.node, self.cwd = group, node, node.directory.parent
+        self.group = group
+        self.node = node
+        self.cwd = node.directory.parent
 
     def run(self, *words):
         env = environment(MOBULA_ADDRESS=str(self.node.directory), **VARIABLES)

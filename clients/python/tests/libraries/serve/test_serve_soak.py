@@ -64,7 +64,10 @@ def test_only_requests_inside_killed_replicas_are_lost(url, tmp_path):
     serve.run(application())
     (controller,) = pids("ServeController")
     watched = {"controller": controller, "proxy": children(pids("ServeProxy")[0])[0], "node": children(os.getpid())[0]}
-    answered, lost, footprints, end = 0, [], [], time.monotonic() + SECONDS
+    answered = 0
+    lost = []
+    footprints = []
+    end = time.monotonic() + SECONDS
     while time.monotonic() < end:
         updates = len(footprints) % 5 == 4
         with subprocess.Popen([generator, "-connections", "16", "-for", "10s", url], stdout=subprocess.PIPE) as load:
@@ -79,6 +82,7 @@ def test_only_requests_inside_killed_replicas_are_lost(url, tmp_path):
         answered += result["answered"]
         lost += [] if updates else [failed]
         footprints.append({name: footprint(pid) for name, pid in watched.items()})
-    halfway, last = footprints[len(footprints) // 2], footprints[-1]
+    halfway = footprints[len(footprints) // 2]
+    last = footprints[-1]
     print(f"{answered} answered, {sum(lost)} lost in {len(lost)} kills, {len(footprints) - len(lost)} updates; MB and descriptors: {halfway}, {last}")
     assert all(after < before + 32 for name in watched for before, after in zip(halfway[name], last[name], strict=True))

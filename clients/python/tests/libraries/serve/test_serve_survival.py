@@ -36,7 +36,9 @@ class Nodes:
     """Nodes that the mobula program has started, by name."""
 
     def __init__(self, group):
-        self.group, self.root, self.named = group, group.directory, {}
+        self.group = group
+        self.root = group.directory
+        self.named = {}
 
     def command(self, node, *words):
         return self.named[node].must(*words, cwd=self.root)
@@ -152,7 +154,8 @@ def test_a_drain_moves_replicas_and_loses_no_request(nodes, controller_node):
     nodes.start("member", 2)
     nodes.deploy(controller_node, 2, proxy_location="EveryNode")
     mobula.init(str(nodes.root / "head"))
-    head, urls = mobula.get_runtime_context().get_node_id(), _api.call("proxy_urls")
+    head = mobula.get_runtime_context().get_node_id()
+    urls = _api.call("proxy_urls")
     (member,) = urls.keys() - {head}
     assert [requests.get(f"{url}/-/healthz").text for url in urls.values()] == ["success"] * 2
     eventually(lambda: {node for node, _ in places(urls[member])} == {head, member})
@@ -173,7 +176,8 @@ def test_an_application_outlives_the_node_from_which_it_was_deployed(nodes, how)
     mobula.init(str(nodes.root / "head"))
     head = mobula.get_runtime_context().get_node_id()
     assert list(serve.status().proxies) == [head]
-    url, handle = serve.connect().root_url, serve.get_app_handle("default")
+    url = serve.connect().root_url
+    handle = serve.get_app_handle("default")
     before = eventually(lambda: len(found := places(url)) == 2 and found)
     (staying,) = [place for place in before if place[0] == head]
     ((member, _),) = before - {staying}
@@ -199,7 +203,8 @@ def test_a_replica_in_a_placement_group_outlives_the_node_of_its_launcher(nodes)
     nodes.start("member", 0)
     nodes.deploy("member", 1, {"placement_group_bundles": [{"CPU": 1}, {"CPU": 1}]}, proxy_location="HeadOnly")
     mobula.init(str(nodes.root / "head"))
-    url, launcher = serve.connect().root_url, pid_of("ServeLauncher")
+    url = serve.connect().root_url
+    launcher = pid_of("ServeLauncher")
     before = places(url)
     nodes.named["member"].kill()
     eventually(lambda: pid_of("ServeLauncher") not in (None, launcher) and is_running(1))

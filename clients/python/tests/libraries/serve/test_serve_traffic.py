@@ -14,11 +14,15 @@ from mobula._session.status import BYTES_MAX, encode
 
 @pytest.mark.parametrize("seed", range(3))
 def test_points_match_the_requests_although_reports_are_repeated_and_lost(seed):
-    rng, history, meters, requests = random.Random(seed), History(0), [Meter(), Meter()], defaultdict(list)
+    rng = random.Random(seed)
+    history = History(0)
+    meters = [Meter(), Meter()]
+    requests = defaultdict(list)
     for now in range(720):
         for sender, meter in enumerate(meters):
             for _ in range(rng.randrange(5) if now < 700 else 0):
-                seconds, failed = rng.lognormvariate(-4, 2), rng.random() < 0.3
+                seconds = rng.lognormvariate(-4, 2)
+                failed = rng.random() < 0.3
                 meter.add(now, seconds, failed=failed)
                 requests[now // STEP_S].append((seconds, failed))
             if now % 10 == 0 or rng.random() < 0.3:

@@ -77,9 +77,11 @@ CONTAINERS = [
 
 
 def test_an_application_is_replaced_in_random_containers_and_nothing_else_is_copied():
-    bound, lock = serve.deployment(dict).bind(), threading.Lock()
+    bound = serve.deployment(dict).bind()
+    lock = threading.Lock()
     for seed in range(200):
-        layers, value = random.Random(seed).choices(CONTAINERS, k=seed % 5), bound
+        layers = random.Random(seed).choices(CONTAINERS, k=seed % 5)
+        value = bound
         for create, _ in layers:
             value = create(inner=value, other=lock)
         for found, expected in ((substitute(value, lambda _: "handle"), "handle"), (value, bound)):

@@ -54,7 +54,8 @@ def local_bucket(folder):
 
 
 def s3_bucket(proxy):
-    name, options = f"b{os.urandom(6).hex()}", f"endpoint_override={proxy.address()}&scheme=http&region=us-east-1&allow_bucket_creation=true"
+    name = f"b{os.urandom(6).hex()}"
+    options = f"endpoint_override={proxy.address()}&scheme=http&region=us-east-1&allow_bucket_creation=true"
     template = f"s3://{USER}:{SECRET}@{name}/{{}}?{options}"
     filesystem, _ = fs.FileSystem.from_uri(template.format(""))
     filesystem.create_dir(name)
@@ -115,7 +116,8 @@ class Flat(fs.FileSystemHandler):
         return fs.FileInfo(path, fs.FileType.Directory if self._below(path) else fs.FileType.NotFound)
 
     def get_file_info_selector(self, selector):
-        keys, depth = self._below(selector.base_dir), selector.base_dir.count("/") + 2
+        keys = self._below(selector.base_dir)
+        depth = selector.base_dir.count("/") + 2
         if not keys and not selector.allow_not_found:
             raise FileNotFoundError(selector.base_dir)
         return self.get_file_info(keys if selector.recursive else {"/".join(key.split("/")[:depth]) for key in keys})

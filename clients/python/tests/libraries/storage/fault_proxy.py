@@ -27,7 +27,8 @@ class FaultProxy(socketserver.ThreadingTCPServer):
 
     def __init__(self, upstream, busy_code):
         super().__init__(("127.0.0.1", 0), _Connection)
-        self.upstream, self.busy_code = upstream, busy_code
+        self.upstream = upstream
+        self.busy_code = busy_code
         self._lock = threading.Lock()
         self.configure()
         threading.Thread(target=self.serve_forever, daemon=True).start()

@@ -171,7 +171,8 @@ def test_retried_io_errors_chooses_what_is_retried(tmp_path):
                 raise OSError(failures.pop(0))
             return super().get_file_info(paths)
 
-    bucket, context = flat_bucket(tmp_path, Odd), data.DataContext(retried_io_errors=["odd"])
+    bucket = flat_bucket(tmp_path, Odd)
+    context = data.DataContext(retried_io_errors=["odd"])
     with data.DataContext.current(context), pytest.raises(OSError, match="SLOW_DOWN"):
         data.read_text(bucket.path("a"), filesystem=bucket.given)
     assert "AWS Error SLOW_DOWN" in data.DataContext().retried_io_errors
@@ -200,7 +201,8 @@ def test_reads_continue_where_an_error_has_interrupted_them(tmp_path):
 
 
 def test_parquet_yields_no_row_twice_after_an_error(tmp_path, monkeypatch):
-    failures, original = [2, 1, 3], pq.ParquetFile.iter_batches
+    failures = [2, 1, 3]
+    original = pq.ParquetFile.iter_batches
 
     def unsteady(*arguments, **keywords):
         yield from itertools.islice(original(*arguments, **keywords), failures[0] if failures else None)

@@ -13,7 +13,8 @@ from pyarrow import fs
 from mobula import data
 from mobula._storage.lookup import trees_to_list
 
-FILES, UNSAMPLED = 260, 1
+FILES = 260
+UNSAMPLED = 1
 opened = Counter()
 
 

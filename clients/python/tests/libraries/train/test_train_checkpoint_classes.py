@@ -14,7 +14,9 @@ from mobula.train.xgboost import XGBoostCheckpoint
 
 
 def test_a_checkpoint_of_a_framework_keeps_its_model_and_its_preprocessor(tmp_path):
-    rows, scaler, layer = np.random.default_rng(0).random((60, 2)), Concatenator(["a"]), torch.nn.Linear(2, 1)
+    rows = np.random.default_rng(0).random((60, 2))
+    scaler = Concatenator(["a"])
+    layer = torch.nn.Linear(2, 1)
     for kind, booster, given in [
         (XGBoostCheckpoint, xgboost.train({"nthread": 1}, xgboost.DMatrix(rows, rows[:, 0]), 2), xgboost.DMatrix(rows)),
         (LightGBMCheckpoint, lightgbm.train({"num_threads": 1, "verbose": -1}, lightgbm.Dataset(rows, rows[:, 0]), 2), rows),
@@ -31,7 +33,8 @@ def test_a_checkpoint_of_a_framework_keeps_its_model_and_its_preprocessor(tmp_pa
 @pytest.mark.extended
 @pytest.mark.usefixtures("node")
 def test_execution_options_reach_the_shards_and_leave_the_datasets_unchanged():
-    rows, options = data.range(4), train.DataConfig.default_ingest_options()
+    rows = data.range(4)
+    options = train.DataConfig.default_ingest_options()
     options.resource_limits = data.ExecutionResources(cpu=1)
     for given, limited in ((options, ["train", "test"]), ({"test": options}, ["test"]), (None, [])):
         (shards,) = train.DataConfig(["train"], execution_options=given, enable_shard_locality=False).shards({"train": rows, "test": rows}, 1)

@@ -100,7 +100,8 @@ class Line(sgd.TrainingOperator):
 def test_an_epoch_in_which_a_worker_dies_is_repeated_exactly():
     trainer = sgd.TorchTrainer(training_operator_cls=Line, num_workers=2, config={"lr": 0.001, sgd.BATCH_SIZE: 10})
     assert trainer.train()["batch_count"] == 4
-    state, doomed = trainer.state_dict(), trainer.apply_all_workers(os.getpid)[1]
+    state = trainer.state_dict()
+    doomed = trainer.apply_all_workers(os.getpid)[1]
     repeated = trainer.train(info={"doomed": doomed})
     assert doomed not in trainer.apply_all_workers(os.getpid)
     trainer.load_state_dict(state)

@@ -42,7 +42,8 @@ def steps(end):
 
 class Listener(train.UserCallback):
     def __init__(self):
-        self.reports, self.failures = [], []
+        self.reports = []
+        self.failures = []
 
     def after_report(self, run_context, metrics, checkpoint):
         self.reports.append(metrics)
@@ -58,7 +59,8 @@ def test_workers_know_their_ranks_and_meet(fit):
         train.report({"variables": variables, "heard": train.broadcast_from_rank_zero(rank() + config["x"])})
         return rank(), train.get_context().get_metadata()
 
-    listener, options = Listener(), {"train_loop_config": {"x": 7}, "metadata": {"a": 1}}
+    listener = Listener()
+    options = {"train_loop_config": {"x": 7}, "metadata": {"a": 1}}
     result = fit(loop, 3, options, callbacks=[listener], worker_runtime_env={"env_vars": {"GIVEN": "yes"}})
     assert listener.reports == [[{"variables": [r, r, "3", "0", "127.0.0.1", "yes"], "heard": 7} for r in "012"]]
     assert (result.metrics, result.return_value, result.checkpoint) == (listener.reports[0][0], (0, {"a": 1}), None)

@@ -150,9 +150,11 @@ def test_enable_reproducibility_uses_its_seed(monkeypatch):
 def test_the_options_and_hooks_of_an_operator_take_effect(node, plain):
     class Operator(sgd.TrainingOperator):
         def setup(self, config):
-            model, loader = torch.nn.Linear(1, 1), torch.utils.data.DataLoader(LinearDataset(2, 0, 8))
+            model = torch.nn.Linear(1, 1)
+            loader = torch.utils.data.DataLoader(LinearDataset(2, 0, 8))
             optimizer = torch.optim.SGD(model.parameters(), config["lr"])
-            schedulers, ddp_args = torch.optim.lr_scheduler.ExponentialLR(optimizer, 0.5), {"find_unused_parameters": True}
+            schedulers = torch.optim.lr_scheduler.ExponentialLR(optimizer, 0.5)
+            ddp_args = {"find_unused_parameters": True}
             self.register(models=model, optimizers=optimizer, criterion=torch.nn.MSELoss(), schedulers=schedulers, ddp_args=ddp_args)
             self.register_data(train_loader=loader, validation_loader=loader)
             self.own = 0

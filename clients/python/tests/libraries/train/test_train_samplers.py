@@ -22,7 +22,8 @@ def samplers(count, size, rank):
 
     class Shuffling(data.Sampler):
         def __init__(self, shuffle, start=0, step=1):
-            self.shuffle, self.part = shuffle, slice(start, None, step)
+            self.shuffle = shuffle
+            self.part = slice(start, None, step)
 
         def __iter__(self):
             rows = list(range(count))
@@ -96,8 +97,10 @@ def cases(seed):
 
 def read_every_loader():
     """Reports, for each case, the length of the loader and the batches of each epoch."""
-    context, seen = train.get_context(), {}
-    size, rank = context.get_world_size(), context.get_world_rank()
+    context = train.get_context()
+    seen = {}
+    size = context.get_world_size()
+    rank = context.get_world_rank()
     random.seed(rank)
     torch.manual_seed(rank)
     for count, batch_size, batched in cases(size):
@@ -142,12 +145,14 @@ def test_each_row_is_seen_once_in_an_epoch(node, tmp_path, trainer, size):
 
 def read_changing_samplers():
     """Reports, for each sampler, the epoch in which this rank has raised an error."""
-    rank, failed = train.get_context().get_world_rank(), {}
+    rank = train.get_context().get_world_rank()
+    failed = {}
     rows = list(range(20))
 
     class Changing(data.Sampler):
         def __init__(self, *epochs):
-            self.epochs, self.epoch = epochs, 0
+            self.epochs = epochs
+            self.epoch = 0
 
         def set_epoch(self, epoch):
             self.epoch = epoch

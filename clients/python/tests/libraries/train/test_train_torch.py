@@ -39,7 +39,8 @@ def test_ranks_get_equal_shares_of_what_the_loader_gives(options, expected):
 
 @pytest.mark.parametrize(("options", "count"), [({"shuffle": True}, 10), ({"sampler": data.SubsetRandomSampler(range(8))}, 8)])
 def test_shuffled_shares_cover_the_data_and_change_with_the_epoch(options, count):
-    loaders, orders = shares(batch_size=None, **options), []
+    loaders = shares(batch_size=None, **options)
+    orders = []
     for epoch in range(2):
         for loader in loaders:
             loader.sampler.set_epoch(epoch)

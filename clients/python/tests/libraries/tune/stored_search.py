@@ -31,5 +31,6 @@ class Climbing(Searcher):
 
 def search(storage):
     options = {"metric": "score", "mode": "max", "num_samples": 5, "reuse_actors": True, "stop": tune.stopper.MaximumIterationStopper(4)}
-    searcher, scheduler = ConcurrencyLimiter(Climbing(), 1), ASHAScheduler(max_t=4, reduction_factor=2)
+    searcher = ConcurrencyLimiter(Climbing(), 1)
+    scheduler = ASHAScheduler(max_t=4, reduction_factor=2)
     return tune.ResultGrid(run(storage, counting, search_alg=searcher, scheduler=scheduler, keep_checkpoints_num=1, **options))

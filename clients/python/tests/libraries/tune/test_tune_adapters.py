@@ -78,7 +78,8 @@ def test_each_trial_is_one_run_of_mlflow_also_after_a_restore(node, mlflow, tmp_
             trial.config["changed"] = True
 
     (broken := tmp_path / "broken").touch()
-    uri, registry = (tmp_path / "tracking").as_uri(), (tmp_path / "registry").as_uri()
+    uri = (tmp_path / "tracking").as_uri()
+    registry = (tmp_path / "registry").as_uri()
     options = {"experiment_name": "mine", "tags": {"team": "a"}, "tracking_token": "token-of-the-test", "registry_uri": registry}
     logger = MLflowLoggerCallback(tracking_uri=uri, save_artifact=late, log_params_on_trial_end=late, **options)
     config = {"steps": 3, "fail_at": 3, "broken": str(broken), "model": {"depth": 2}}

@@ -23,7 +23,9 @@ from mobula.tune.search.hyperopt import HyperOptSearch
 from mobula.tune.search.optuna import OptunaSearch
 from mobula.tune.utils import validate_save_restore
 
-CONTINUE, PAUSE, STOP = TrialScheduler.CONTINUE, TrialScheduler.PAUSE, TrialScheduler.STOP
+CONTINUE = TrialScheduler.CONTINUE
+PAUSE = TrialScheduler.PAUSE
+STOP = TrialScheduler.STOP
 
 
 def recording(base, names, heard, **returned):
@@ -49,7 +51,8 @@ def test_every_hook_of_the_driver_is_called(node, tmp_path):
         Searcher: "set_search_properties suggest on_trial_result on_trial_complete",
         TrialScheduler: "set_search_properties on_trial_add on_trial_result on_trial_complete on_trial_error on_trial_remove choose_trial_to_run",
     }
-    heard, configs = {base: [] for base in hooks}, [{"fail_at": 2, "broken": str(broken)}, {"x": 2}, {"x": 3}]
+    heard = {base: [] for base in hooks}
+    configs = [{"fail_at": 2, "broken": str(broken)}, {"x": 2}, {"x": 3}]
 
     def decide(controller, trial, result):
         if trial.config == {"x": 3}:
@@ -85,7 +88,8 @@ def test_the_settings_of_a_tuner_reach_its_trials_and_results(node, tmp_path):
     sized = tune.with_resources(objective, tune.PlacementGroupFactory([{"CPU": 1}], strategy="SPREAD"))
     settings = {"tune_config": tune.TuneConfig(**naming, **search), "run_config": tune.RunConfig(name="named", local_dir=tmp_path)}
     results = tune.Tuner(sized, param_space={"x": tune.grid_search([2, 1, 3])}, **settings).fit()
-    best, trial = results.get_best_result(), results._experiment_analysis.trials[2]
+    best = results.get_best_result()
+    trial = results._experiment_analysis.trials[2]
     assert best.metrics["seen"] == ["named", best.metrics["trial_id"], "x1", str(tmp_path / "named/x1"), "SPREAD"]
     assert (len(results), best.metrics["here"], Path(best.checkpoint).name, best.error) == (6, os.getcwd(), "own", None)
     assert len({result.metrics["pid"] for result in list(results)[:3]}) == 1 and best.best_checkpoints[0][0] == best.checkpoint
@@ -203,7 +207,8 @@ GOALS = [({"metric": "a", "mode": "max"}, True), ({"metric": "b", "mode": "max"}
 
 @pytest.mark.parametrize(("goal", "second_is_worse"), [*GOALS, ({"reward_attr": "a"}, True), ({"reward_attr": "b"}, False)])
 def test_each_scheduler_ranks_by_its_own_goal_and_time(goal, second_is_worse):
-    steps, verdict = [(0, 1, 9), (1, 1, 1)], STOP if second_is_worse else CONTINUE
+    steps = [(0, 1, 9), (1, 1, 1)]
+    verdict = STOP if second_is_worse else CONTINUE
     assert decisions(ASHAScheduler(time_attr="t", **goal), *steps)[0][1] == verdict
     assert decisions(MedianStoppingRule(time_attr="t", grace_period=0, min_samples_required=1, **goal), *steps)[0][1] == verdict
     pbt = PopulationBasedTraining(time_attr="t", perturbation_interval=1, custom_explore_fn=dict, log_config=False, **goal)
@@ -339,7 +344,8 @@ def test_the_options_of_the_wandb_callback_reach_wandb(tmp_path, monkeypatch):
 
 @pytest.mark.slow
 def test_the_lightning_callback_chooses_hooks_metrics_and_checkpoints(monkeypatch):
-    module, seen = importlib.import_module("mobula.tune.integration.pytorch_lightning"), []
+    module = importlib.import_module("mobula.tune.integration.pytorch_lightning")
+    seen = []
     monkeypatch.setattr(
         "mobula.tune.integration._reporting.report", lambda own, checkpoint=None: seen.append((own, checkpoint and os.listdir(checkpoint)))
     )

@@ -20,7 +20,8 @@ def test_nested_configurations_are_flattened_and_merged():
 
 
 def test_known_results_enter_a_study_and_are_saved(tmp_path):
-    first, second = OptunaSearch({"x": tune.uniform(0, 1)}, "loss", "min"), OptunaSearch()
+    first = OptunaSearch({"x": tune.uniform(0, 1)}, "loss", "min")
+    second = OptunaSearch()
     first.add_evaluated_point({"x": 0.1}, 3, intermediate_values=[4])
     first.add_evaluated_point({"x": 0.2}, 2, error=True)
     first.add_evaluated_point({"x": 0.3}, 1, pruned=True)

@@ -103,7 +103,8 @@ def test_classes_are_paused_and_cloned(storage):
 @pytest.mark.parametrize("tuned", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_a_training_merges_keeps_and_resumes_its_checkpoints(storage, tuned):
     def loop():
-        rank, start = train.get_context().get_world_rank(), 0
+        rank = train.get_context().get_world_rank()
+        start = 0
         if resumed := train.get_checkpoint():
             with resumed.as_directory() as directory:
                 start = int(Path(directory, "shards", f"{rank}.gz").read_text()) + 1

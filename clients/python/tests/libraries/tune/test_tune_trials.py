@@ -106,7 +106,8 @@ def test_each_trial_has_a_fresh_process_unless_they_are_reused(tmp_path):
             return new_config["x"] != 4
 
     options = {"stop": {"step": 1}, "max_concurrent_trials": 1}
-    fresh, reused = run(tmp_path, Resetting, [1, 2, 4], **options), run(tmp_path, Resetting, [1, 2, 4], reuse_actors=True, **options)
+    fresh = run(tmp_path, Resetting, [1, 2, 4], **options)
+    reused = run(tmp_path, Resetting, [1, 2, 4], reuse_actors=True, **options)
     assert (len(set(last(fresh, "pid"))), len(set(last(reused, "pid")))) == (3, 1)
     assert last(reused, "score") == [1, 3, 4]
     assert all(Path(trial.path, "cleaned").exists() for trial in [*fresh.trials, reused.trials[-1]])

@@ -14,7 +14,9 @@ import struct
 import sys
 import time
 
-_TUNSETIFF, _IFF_TAP, _IFF_NO_PI = 0x400454CA, 0x0002, 0x1000
+_TUNSETIFF = 0x400454CA
+_IFF_TAP = 0x0002
+_IFF_NO_PI = 0x1000
 _FRAMES_MAX = 50_000
 """The queue drops its oldest frame beyond this length."""
 
@@ -26,7 +28,9 @@ def _tap(name: str) -> int:
 
 
 def main() -> None:
-    near, far, seconds = _tap(sys.argv[1]), _tap(sys.argv[2]), float(sys.argv[3])
+    near = _tap(sys.argv[1])
+    far = _tap(sys.argv[2])
+    seconds = float(sys.argv[3])
     opposite = {near: far, far: near}
     queue: collections.deque[tuple[float, int, bytes]] = collections.deque(maxlen=_FRAMES_MAX)
     print(os.getpid(), flush=True)

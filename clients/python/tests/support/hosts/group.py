@@ -41,7 +41,8 @@ class Hosts:
         self.shared.mkdir()
         self.shared.chmod(0o777)
         self.added: dict[str, Host] = {}
-        self._directory, self._binary = directory, binary
+        self._directory = directory
+        self._binary = binary
         self._readable = [sys.base_prefix, _CLIENT, binary, *readable]
         self._switch = Switch()
 

@@ -25,7 +25,9 @@ class Host:
     """
 
     def __init__(self, disk: Path, cable: Cable, environment: str, binary: str, shared: Path, readable: Sequence[Path | str]) -> None:
-        self.name, self.cable, self.address = disk.name, cable, f"10.77.0.{cable.number}"
+        self.name = disk.name
+        self.cable = cable
+        self.address = f"10.77.0.{cable.number}"
         self._disk = disk
         self._boot = [Path(__file__).with_name("boot.sh"), disk, shared, str(UID), sys.prefix, environment, *readable]
         self._variables = {

@@ -29,7 +29,8 @@ class Cable:
     """Connects the interface eth0 of one host to the switch."""
 
     def __init__(self, number: int, at_switch: list[str]) -> None:
-        self.number, self._at_switch = number, at_switch
+        self.number = number
+        self._at_switch = at_switch
         self._port = f"port{number}"
         self._delay: Holder | None = None
 

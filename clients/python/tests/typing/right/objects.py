@@ -21,7 +21,8 @@ def items() -> Iterator[str]:
 
 
 def values() -> None:
-    number, text = mobula.put(1), mobula.put("x")
+    number = mobula.put(1)
+    text = mobula.put("x")
     assert_type(number, ObjectRef[int])
     assert_type(mobula.get(number), int)
     assert_type(mobula.get(number, timeout=5), int)

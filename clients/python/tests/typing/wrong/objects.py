@@ -5,7 +5,8 @@ from __future__ import annotations
 import mobula
 from mobula import ObjectRef
 
-number, text = mobula.put(1), mobula.put("x")
+number = mobula.put(1)
+text = mobula.put("x")
 
 
 def values() -> None:

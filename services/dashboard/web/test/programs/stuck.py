@@ -44,7 +44,8 @@ def watch() -> None:
 
 mobula.init()
 weights = mobula.put(bytes(3 << 20))
-first, second = Peer.options(name="first").remote(), Peer.options(name="second").remote(mobula.put(b"seed"))
+first = Peer.options(name="first").remote()
+second = Peer.options(name="second").remote(mobula.put(b"seed"))
 mobula.get([first.ping.remote(), second.ping.remote()])
 pending = {watch.remote(): "watch", first.ask.remote(second, first): "ask", evaluate.remote(train.remote()): "evaluate"}
 print(f"job {mobula.get_runtime_context().get_job_id()}\n", end="", flush=True)

@@ -63,7 +63,8 @@ class RemoteStore:
     """
 
     def __init__(self, session: Connection, directory: str) -> None:
-        self._session, self._directory = session, directory
+        self._session = session
+        self._directory = directory
         self._get = _Get()
         # Guarded by the session's lock.
         self._downloads: dict[bytes, _Download] = {}  # running, or finished and not yet opened
@@ -112,7 +113,8 @@ class RemoteStore:
 
     def _start(self, oid: bytes, block: value_pb2.Block) -> _Download:
         """Returns the download of an object, which it starts if necessary. Raises Moved."""
-        session, fresh = self._session, _Download()
+        session = self._session
+        fresh = _Download()
         with session.lock:
             if not session.has_value(oid):
                 raise Moved  # it was just unpinned
@@ -164,7 +166,8 @@ class RemoteStore:
     def write(self, packed: PackedValue) -> bytes:
         """Uploads a value, and returns the encoded Value with its location. It may wait for store space. Raises as `Store.write` does."""
         check_refs(packed)
-        session, size = self._session, stored_size(packed)
+        session = self._session
+        size = stored_size(packed)
         session.check()
         session.flush()  # sends pending releases
         grant = transfers.upload_value(self._directory, size, stored_parts(packed), self._keep_reading)
@@ -182,7 +185,8 @@ class RemoteStore:
 
     def _await_end(self) -> None:
         """Waits for the end of the session, which is why the relay breaks off a transfer. Raises ProtocolError if the session goes on."""
-        session, waiter = self._session, Waiter()
+        session = self._session
+        waiter = Waiter()
         with session.lock:
             if session.closed:
                 return

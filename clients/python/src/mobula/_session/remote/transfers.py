@@ -16,7 +16,9 @@ from mobula._session.shared_types import Buffer
 from mobula._wire.frames import interrupts
 
 _REQUEST = Struct("<IIQQQ")  # the operation, the segment, the offset, the size, and a time limit
-_WRITE, _READ, _SNAPSHOT = 1, 2, 3
+_WRITE = 1
+_READ = 2
+_SNAPSHOT = 3
 _PAUSE_MS = 50
 """A transfer that makes no progress calls its ``meanwhile`` function this often."""
 _GONE = (BrokenPipeError, ConnectionResetError, ConnectionRefusedError, FileNotFoundError)

@@ -28,7 +28,9 @@ _RELEASE_GIL = 256 << 10
 _DESCRIPTORS_MAX = 256
 """How many mappings keep their descriptor. They also take at most a sixteenth of the process's limit."""
 
-_MADV_HUGEPAGE, MADV_POPULATE_WRITE, MADV_COLLAPSE = 14, 23, 25
+_MADV_HUGEPAGE = 14
+MADV_POPULATE_WRITE = 23
+MADV_COLLAPSE = 25
 _PROT_NONE = 0
 _MAP_FAILED = ctypes.c_void_p(-1).value
 _SYS_MEMFD_CREATE = {"x86_64": 319, "aarch64": 279}
@@ -85,8 +87,10 @@ class Mapping:
     __slots__ = ("__weakref__", "_close", "_munmap", "address", "fd", "length")
 
     def __init__(self, fd: int, length: int, protection: int, flags: int = mmap.MAP_SHARED, offset: int = 0) -> None:
-        self._munmap, self._close = libc.munmap, libc.close
-        self.length, self.fd = 0, -1
+        self._munmap = libc.munmap
+        self._close = libc.close
+        self.length = 0
+        self.fd = -1
         self.address = _map(fd, length, protection, flags, offset)
         self.length = length
         if LINUX:
@@ -209,10 +213,12 @@ def copy_all(memory: memoryview, address: int, sources: list[tuple[int, Buffer]]
 
     def copy_range(start: int, length: int) -> None:
         for offset, base, view in large:
-            low, high = max(start, offset), min(start + length, offset + view.nbytes)
+            low = max(start, offset)
+            high = min(start + length, offset + view.nbytes)
             if low < high:
                 ctypes.memmove(address + low, base + low - offset, high - low)
 
     if large:
-        first, (last, _, view) = large[0][0], large[-1]
+        first = large[0][0]
+        (last, _, view) = large[-1]
         split(first, last + view.nbytes - first, copy_range)

@@ -21,9 +21,16 @@ _STEP = 1 << 20
 _STEP_MAX = 8 << 20
 """The largest step. Each request for huge pages waits for the other CPUs, so a request should cover several pages."""
 
-_SEAL_SEAL, _SEAL_SHRINK, _SEAL_GROW, _SEAL_WRITE, _SEAL_FUTURE_WRITE = 1, 2, 4, 8, 16
-_ADD_SEALS, _GET_SEALS = 1033, 1034
-_MFD_CLOEXEC, _MFD_ALLOW_SEALING, _MFD_NOEXEC_SEAL = 1, 2, 8
+_SEAL_SEAL = 1
+_SEAL_SHRINK = 2
+_SEAL_GROW = 4
+_SEAL_WRITE = 8
+_SEAL_FUTURE_WRITE = 16
+_ADD_SEALS = 1033
+_GET_SEALS = 1034
+_MFD_CLOEXEC = 1
+_MFD_ALLOW_SEALING = 2
+_MFD_NOEXEC_SEAL = 8
 
 
 class Extents:
@@ -57,7 +64,8 @@ class Extents:
 
     def after(self, start: int, count: int) -> tuple[list[int], list[int]]:
         """Returns the runs as they are after these pages are freed. The caller stores them in one assignment, which an interrupt cannot split."""
-        starts, lengths = self.runs[0][:], self.runs[1][:]
+        starts = self.runs[0][:]
+        lengths = self.runs[1][:]
         i = bisect_left(starts, start)
         if i < len(starts) and start + count == starts[i]:
             count += lengths[i]
@@ -125,7 +133,8 @@ class WritableSegment:
         """Frees a block that `take` returned. Any other offset is ignored."""
         pages = self.blocks.get(offset, 0)
         if pages:
-            now, runs = time.monotonic(), self.extents.after(offset // PAGE, pages)
+            now = time.monotonic()
+            runs = self.extents.after(offset // PAGE, pages)
             del self.blocks[offset]
             self.extents.runs, self.emptied = runs, now
 
@@ -145,7 +154,8 @@ class WritableSegment:
             else:
                 split(start, end - start, self._populate)
         else:
-            start, end = max(self.backed, block), -(-end // PAGE) * PAGE
+            start = max(self.backed, block)
+            end = -(-end // PAGE) * PAGE
             zeros = memoryview(bytes(_STEP))
             while start < end:
                 start += os.pwrite(self.fd, zeros[: end - start], start)

@@ -69,7 +69,9 @@ class Store:
             Moved: the value has moved.
             ProtocolError: the node has not announced the value's segment.
         """
-        session, block, opening = self._session, value.block, _Opening()
+        session = self._session
+        block = value.block
+        opening = _Opening()
         session.watch_lazily()
         with session.lock:
             held = handle is None and session.holds(oid)
@@ -202,7 +204,8 @@ class Store:
 
     def _place(self, claim: _Claim) -> None:
         """Allocates a block, and requests a new segment from the node if no segment has room."""
-        session, size = self._session, claim.size
+        session = self._session
+        size = claim.size
         with session.lock:
             claim.place = self._take(size)
             if claim.place is not None:
@@ -250,7 +253,8 @@ class Store:
         An interrupt may make the grant be handled twice. The segment is returned only once, because the node closes a session that returns a segment
         that it does not own.
         """
-        data, out = frame(frames.SEGMENT_GONE, session_pb2.SegmentGone(segment=segment).SerializeToString()), self._session.conn.out
+        data = frame(frames.SEGMENT_GONE, session_pb2.SegmentGone(segment=segment).SerializeToString())
+        out = self._session.conn.out
         if segment != self._returned:
             self._returned = segment
             out.append(data)
@@ -327,11 +331,13 @@ class Store:
             self._session.arm()
 
     def _on_segment(self, announced: session_pb2.Segment) -> None:
-        number, length = announced.segment, announced.size
+        number = announced.segment
+        length = announced.size
         files = self._session.conn.files_in
         if not files:
             raise ProtocolError("a segment without its descriptor")
-        fd, own = files[0], self._writable.get(number)
+        fd = files[0]
+        own = self._writable.get(number)
         mapping = None if own is None else own.mapping
         if fd >= 0 and mapping is None:
             check(fd, length, sealed=not (announced.file or self._session.portable))
@@ -411,7 +417,8 @@ class Pin:
     __slots__ = ("_oid", "_session")
 
     def __init__(self, session: Connection, oid: bytes) -> None:
-        self._session, self._oid = session, oid
+        self._session = session
+        self._oid = oid
 
     def __del__(self) -> None:
         self._session.unpin(self._oid)

@@ -97,7 +97,8 @@ def _write_chain(v: pb.ErrorValue, exc: BaseException, notes: list[str], store: 
             if stored is None:
                 left_behind = shortened
             else:
-                link.payload.refs, stream = stored, stream or b""
+                link.payload.refs = stored
+                stream = stream or b""
         if relation == "":
             notes.extend(left_behind)
         if stream is None:
@@ -116,8 +117,10 @@ def _causes(exc: BaseException) -> Iterator[tuple[str, BaseException]]:
         seen.add(id(e))
         yield relation, e
         if e.__cause__ is not None:
-            relation, e = "cause", e.__cause__
+            relation = "cause"
+            e = e.__cause__
         elif not e.__suppress_context__:
-            relation, e = "context", e.__context__
+            relation = "context"
+            e = e.__context__
         else:
             e = None

@@ -21,7 +21,9 @@ TEXT_MAX = 65_536
 LENGTH_MAX = 2**32 - 1
 
 EXT_BYTES, EXT_TEXT, EXT_ARRAY, EXT_INLINE, EXT_REF, EXT_ACTOR, EXT_INTEGER, EXT_COMPLEX, EXT_DURATION = range(1, 10)
-EXT_ERROR, EXT_PROTO, EXT_PICKLE = 10, 11, 12
+EXT_ERROR = 10
+EXT_PROTO = 11
+EXT_PICKLE = 12
 EXT_JAVASCRIPT = 20
 EXT_TIME = -1
 
@@ -256,7 +258,8 @@ def timestamp(t: datetime.datetime) -> bytes:
     if t.tzinfo is None:
         raise NotPortableError("a datetime without a time zone is ambiguous; add one, as in datetime.now(timezone.utc)")
     since = t - EPOCH
-    seconds, nanoseconds = since // _SECOND, since.microseconds * 1000 + getattr(t, "nanosecond", 0)
+    seconds = since // _SECOND
+    nanoseconds = since.microseconds * 1000 + getattr(t, "nanosecond", 0)
     if 0 <= seconds < 1 << 32 and nanoseconds == 0:
         payload = struct.pack(">I", seconds)
     elif 0 <= seconds < 1 << 34:

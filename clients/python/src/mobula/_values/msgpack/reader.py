@@ -45,11 +45,14 @@ class Reader:
 
     def value(self) -> object:
         """Read one item with all that is inside."""
-        data, size, pos = self.data, len(self.data), self.pos
+        data = self.data
+        size = len(self.data)
+        pos = self.pos
         # Lists and maps that are not complete: their items so far, how many there will be, whether it is a map.
         stack: list[tuple[list[Any], int, bool]] = []
         items: list[Any] = []
-        count, is_map = 1, False
+        count = 1
+        is_map = False
         while True:
             if pos >= size:
                 self.pos = pos
@@ -67,7 +70,9 @@ class Reader:
                 stack.append((items, count, is_map))
                 if len(stack) > forms.DEPTH_MAX:
                     self.malformed(f"it nests more than {forms.DEPTH_MAX:,} levels deep")
-                items, count, is_map = [], n, opens_map
+                items = []
+                count = n
+                is_map = opens_map
             elif c < 0xC0:
                 end = pos + (c & 0x1F)
                 if end > size:
@@ -204,7 +209,9 @@ class Reader:
         if len(payload) < 2 or payload[0] not in forms.DTYPES or payload[1] > forms.DIMENSIONS_MAX:
             self.malformed("an array with a bad element type or number of dimensions")
         dtype = payload[0]
-        shape, pos, elements = [], 2, 1
+        shape = []
+        pos = 2
+        elements = 1
         for _ in range(payload[1]):
             if pos < len(payload) and payload[pos] < 0x80:
                 dim = payload[pos]
@@ -258,10 +265,12 @@ class Reader:
 
     def ext_time(self, payload: bytes) -> object:
         if len(payload) == 4:
-            nanoseconds, seconds = 0, int.from_bytes(payload, "big")
+            nanoseconds = 0
+            seconds = int.from_bytes(payload, "big")
         elif len(payload) == 8:
             v = int.from_bytes(payload, "big")
-            nanoseconds, seconds = v >> 34, v & (1 << 34) - 1
+            nanoseconds = v >> 34
+            seconds = v & (1 << 34) - 1
         elif len(payload) == 12:
             nanoseconds, seconds = struct.unpack(">Iq", payload)
         else:
@@ -357,7 +366,8 @@ _READERS: dict[int, Callable[[Reader, bytes], object]] = {
 def decode(meta: Buffer, buffers: Sequence[Buffer] = (), refs: Sequence[bytes] = ()) -> object:
     """Read a value. Arrays alias their buffers and are read-only if those are; all else owns its memory."""
     if type(meta) is bytes and meta:  # most values of this format are one short item
-        c, size = meta[0], len(meta)
+        c = meta[0]
+        size = len(meta)
         if size == 1 and (c < 0x80 or c == 0xC0):
             return c if c < 0x80 else None
         if c == 0xC4 and size > 1 and size == meta[1] + 2:

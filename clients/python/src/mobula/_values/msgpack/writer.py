@@ -44,7 +44,8 @@ class Writer:
 
     def write(self, value: object) -> None:
         """Encode a value, its parts in the order in which they are mentioned."""
-        todo, parts = self.todo, self.parts
+        todo = self.todo
+        parts = self.parts
         todo.append(value)
         while todo:
             v = todo.pop()
@@ -192,7 +193,8 @@ class Writer:
     def put_protobuf(self, v: Any) -> None:
         data = v.SerializeToString(deterministic=True)
         inner = Writer()
-        inner.in_key, inner.buffers = self.in_key, self.buffers
+        inner.in_key = self.in_key
+        inner.buffers = self.buffers
         inner.put_bytes(data)
         payload = forms.list_head(2) + forms.short_text(forms.utf8(v.DESCRIPTOR.full_name)) + b"".join(inner.parts)
         self.parts.append(forms.extension(forms.EXT_PROTO, payload))

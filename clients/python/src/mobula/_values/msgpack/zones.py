@@ -37,7 +37,8 @@ def read_table(table: Buffer) -> dict[int, Zone]:
     """Returns the zones by the position at which their timestamps end. Returns none if the buffer is not a table."""
     if bytes(table[: len(MAGIC)]) != MAGIC:
         return {}
-    zones, at = {}, len(MAGIC)
+    zones = {}
+    at = len(MAGIC)
     while at < len(table):
         start = at + _ENTRY.size
         if start > len(table) or start + table[start - 1] > len(table):
@@ -50,7 +51,8 @@ def read_table(table: Buffer) -> dict[int, Zone]:
 
 def in_zone(t: datetime.datetime, zone: Zone) -> datetime.datetime:
     """Returns the same instant in a zone. The offset is always the sender's: this machine's rules for the zone are used only if they agree."""
-    offset, name = zone[0] * _SECOND, zone[1]
+    offset = zone[0] * _SECOND
+    name = zone[1]
     try:
         if "/" in name and (rules := _load(name)) is not None and (local := t.astimezone(rules)).utcoffset() == offset:
             return local

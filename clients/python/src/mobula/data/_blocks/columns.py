@@ -21,7 +21,9 @@ Array: TypeAlias = "NDArray[Any]"
 Column: TypeAlias = Any
 """An Array or a ChunkedArray of Arrow."""
 
-TENSOR, RAGGED, OBJECT = "arrow.fixed_shape_tensor", "mobula.ragged_tensor", "mobula.python_object"
+TENSOR = "arrow.fixed_shape_tensor"
+RAGGED = "mobula.ragged_tensor"
+OBJECT = "mobula.python_object"
 
 
 def special(kind: pa.DataType) -> str | None:

@@ -135,7 +135,8 @@ class Groups:
     """
 
     def __init__(self, block: Block, names: Sequence[str]) -> None:
-        self._names, self._block = names, block
+        self._names = names
+        self._block = block
         keys = Order(names).keys(block)
         self.is_sorted = _has_many_keys(keys) and sorting.has_direct_codes(keys)
         self.ids: Array
@@ -168,7 +169,8 @@ def _has_many_keys(keys: Block) -> bool:
         return False
     sample = tables.take(keys, np.random.default_rng(0).choice(len(keys), _SAMPLE_ROWS, replace=False))
     sizes = np.bincount(_by_hashing(sample, len(sample))[0])
-    once, twice = np.count_nonzero(sizes == 1), np.count_nonzero(sizes == 2)
+    once = np.count_nonzero(sizes == 1)
+    twice = np.count_nonzero(sizes == 2)
     return bool(once**2 / (2 * (twice + 1)) > _HASHED_KEYS_MAX)  # the Chao1 estimate, which a few frequent keys do not distort
 
 

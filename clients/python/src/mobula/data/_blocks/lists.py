@@ -35,7 +35,8 @@ def to_variable(values: Column) -> Column:
 def sort(values: Column, order: str, null_placement: str) -> Column:
     """Sorts the elements of each list."""
     lists = _checked(values)
-    lengths, elements = _lengths(lists), lists.flatten()
+    lengths = _lengths(lists)
+    elements = lists.flatten()
     is_null = elements.is_null() if null_placement == "at_end" else elements.is_valid()
     keys = tables.table(
         {"row": pa.array(np.repeat(np.arange(len(lists)), lengths)), "null": is_null, "element": categories.sort_key("element", elements)}

@@ -46,11 +46,14 @@ class Matches:
         is_listed = self._is_left if all_left else self._is_left & self._is_matched[key]
         if all_right:
             is_listed = is_listed | ~(self._is_left | self._is_matched[key])
-        own, key = self._rows[is_listed], key[is_listed]
-        places, has_match = self._first_right[key], self._is_matched[key]
+        own = self._rows[is_listed]
+        key = key[is_listed]
+        places = self._first_right[key]
+        has_match = self._is_matched[key]
         if (self._rights[self._is_matched] > 1).any():
             counts = np.where(has_match, self._rights[key], 1)
-            own, has_match = np.repeat(own, counts), np.repeat(has_match, counts)
+            own = np.repeat(own, counts)
+            has_match = np.repeat(has_match, counts)
             places = np.repeat(places - (np.cumsum(counts) - counts), counts)
             places += np.arange(len(places))
         other = self._rows.take(places, mode="clip")

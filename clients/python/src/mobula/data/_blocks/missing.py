@@ -13,13 +13,15 @@ from mobula.data._lazy import np
 if TYPE_CHECKING:
     from mobula.data._blocks.columns import Array
 
-NULL, NAN = 0b1101010101, 0b1010101010
+NULL = 0b1101010101
+NAN = 0b1010101010
 """The first ten bits of the fraction, which is all that the narrowest float has. The first bit makes the NaN quiet."""
 
 
 def _bits(values: Array, mark: int) -> tuple[Array, Any]:
     """Returns the bits of floats, and those of the NaN with a mark."""
-    unsigned, layout = np.dtype(f"u{values.itemsize}"), np.finfo(values.dtype)
+    unsigned = np.dtype(f"u{values.itemsize}")
+    layout = np.finfo(values.dtype)
     return values.view(unsigned), unsigned.type((((1 << layout.nexp) - 1) << layout.nmant) | (mark << (layout.nmant - 10)))
 
 

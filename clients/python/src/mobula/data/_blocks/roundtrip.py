@@ -68,7 +68,8 @@ class RoundTrip:
         return _with_nulls(column) if self._has_marks else column
 
     def _restored(self, column: Column, values: Any, original: Column) -> Column:
-        kind, is_pandas = original.type, self._format == "pandas"
+        kind = original.type
+        is_pandas = self._format == "pandas"
         may_lose_nan = is_pandas and pa.types.is_nested(kind) and not columns.is_list(kind)
         if column.type == kind and not may_lose_nan and not columns.is_lossy_in_python(kind):
             return column
@@ -160,7 +161,8 @@ def _as_integers(column: Column, kind: pa.DataType) -> Column:
 
 def _as_categories(column: Column, original: Column) -> Column:
     """Returns a categorical column of pandas with the types of codes and categories that it had, where they still fit."""
-    kind, column = original.type, columns.whole(column)
+    kind = original.type
+    column = columns.whole(column)
     categories = column.dictionary
     if categories.type != kind.value_type:
         former = columns.whole(original).dictionary

@@ -99,7 +99,8 @@ def _is_short_text(values: Column) -> bool:
 
 def _words(fields: Sequence[_Field], width: int) -> Iterator[Array]:
     """Yields the bits of all fields in words of at most so many bits, the least significant word first."""
-    word, used = None, 0
+    word = None
+    used = 0
     for codes, bits in reversed(fields):
         while bits:
             taken = min(bits, width - used)
@@ -107,10 +108,12 @@ def _words(fields: Sequence[_Field], width: int) -> Iterator[Array]:
             if taken < bits:
                 low, codes = codes & np.uint64((1 << taken) - 1), codes >> np.uint64(taken)
             word = low if word is None else word | (low << np.uint64(used))
-            bits, used = bits - taken, used + taken
+            bits = bits - taken
+            used = used + taken
             if used == width:
                 yield word
-                word, used = None, 0
+                word = None
+                used = 0
     if word is not None:
         yield word
 
@@ -129,7 +132,8 @@ def _fields(values: Column, descending: bool) -> list[_Field]:
 def _with_last(values: Column, is_last: Column, descending: bool) -> list[_Field]:
     """Encodes a column in which some rows are equal to each other and come after all others."""
     flags = columns.to_mask(is_last)
-    fields, others = [_Field(flags.astype(np.uint64), 1)], np.flatnonzero(~flags)
+    fields = [_Field(flags.astype(np.uint64), 1)]
+    others = np.flatnonzero(~flags)
     for codes, bits in _fields(values.filter(pc.invert(is_last)), descending):
         fields.append(_Field(np.zeros(len(values), np.uint64), bits))
         fields[-1].codes[others] = codes
@@ -139,7 +143,8 @@ def _with_last(values: Column, is_last: Column, descending: bool) -> list[_Field
 def _narrowed(integers: Array, descending: bool) -> _Field:
     """Encodes integers by their distance from the first in the order. A signed difference may wrap around, and is right as an unsigned one."""
     wide: Array = integers.astype(np.uint64 if integers.dtype.kind == "u" else np.int64, copy=False)
-    least, most = wide.min(), wide.max()
+    least = wide.min()
+    most = wide.max()
     return _Field((most - wide if descending else wide - least).view(np.uint64), (int(most) - int(least)).bit_length())
 
 

@@ -39,7 +39,8 @@ def _conflict(name: str, first: pa.DataType, second: pa.DataType) -> str:
 
 def _changes_values(old: pa.DataType, new: pa.DataType) -> bool:
     """Reports whether a type that Arrow has widened turns decimals into floats or text into bytes, at any depth."""
-    old, new = _plain(old), _plain(new)
+    old = _plain(old)
+    new = _plain(new)
     if pa.types.is_struct(old) and pa.types.is_struct(new):
         wider = {field.name: field.type for field in new}
         return any(_changes_values(field.type, wider[field.name]) for field in old)
@@ -174,7 +175,8 @@ def _widened(name: str, pieces: list[Column]) -> list[Column]:
     filled = [piece for piece in pieces if piece.null_count < len(piece)]
     kinds = list(dict.fromkeys(piece.type for piece in filled)) or [p.type for p in pieces if not pa.types.is_null(p.type)][:1] or [pa.null()]
     if len(kinds) > 1 and any(map(columns.special, kinds)):
-        joined, starts = columns.to_arrow([value for piece in pieces for value in columns.to_list(piece)]), [0]
+        joined = columns.to_arrow([value for piece in pieces for value in columns.to_list(piece)])
+        starts = [0]
         for piece in pieces:
             starts.append(starts[-1] + len(piece))
         return [joined.slice(start, len(piece)) for start, piece in zip(starts, pieces, strict=False)]

@@ -54,7 +54,8 @@ class ActorPoolStrategy:
         check_count("max_tasks_in_flight_per_actor", max_tasks_in_flight_per_actor)
         self.max_tasks_in_flight_per_actor = max_tasks_in_flight_per_actor or 2
         check_count("max_concurrent_calls_per_actor", max_concurrent_calls_per_actor)
-        self.max_concurrent_calls_per_actor, self.enable_true_multi_threading = max_concurrent_calls_per_actor, enable_true_multi_threading
+        self.max_concurrent_calls_per_actor = max_concurrent_calls_per_actor
+        self.enable_true_multi_threading = enable_true_multi_threading
 
 
 class ComputeOptions(TypedDict, total=False):

@@ -33,7 +33,8 @@ class CpuPolicy:
         self.reserves = True
         self._compute = DEFAULT
         self._may_reserve_again = has_cpus and not pooled
-        self._pause_s, self._due = CHECK_S, time.monotonic() + CHECK_S
+        self._pause_s = CHECK_S
+        self._due = time.monotonic() + CHECK_S
         free = mobula.available_resources().get("CPU", 0)
         if 0 < pooled <= free < pooled + 1:  # The pools will take all CPUs that are free.
             self.reserves = not _are_all_held(pooled)
@@ -66,7 +67,8 @@ def _required_node(compute: Compute) -> str | None:
 
 def _eligible_cpus(compute: Compute) -> dict[str, float]:
     """Returns the CPUs of each node on which the tasks can run."""
-    required, selector = _required_node(compute), {} if compute.options.get("fallback_strategy") else compute.selector()
+    required = _required_node(compute)
+    selector = {} if compute.options.get("fallback_strategy") else compute.selector()
     return {
         node["NodeID"]: node["Resources"].get("CPU", 0)
         for node in cluster.nodes()
@@ -78,7 +80,8 @@ def _are_all_held(planned: float, compute: Compute = DEFAULT) -> bool:
     """Reports whether no task can expect a CPU while this job keeps those that it holds or has ``planned`` to hold."""
     with contextlib.suppress(RayError, StateApiException, TimeoutError):  # A later check repeats the queries.
         left = _eligible_cpus(compute)
-        holds_some, own = planned > 0 or max(left.values(), default=0) < 1, mobula.get_runtime_context().get_job_id()
+        holds_some = planned > 0 or max(left.values(), default=0) < 1
+        own = mobula.get_runtime_context().get_job_id()
         for job, node, units in _holders():
             if node.hex() in left and units:
                 left[node.hex()] -= units / UNITS

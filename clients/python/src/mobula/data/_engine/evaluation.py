@@ -36,7 +36,9 @@ class Generated:
     """A hidden column. ``make(seed, first_row, rows)`` returns its values for some rows."""
 
     def __init__(self, make: Callable[[int, int, int], Column], seeds: Seeds) -> None:
-        self.name, self.make, self.seeds = f"generated column {os.urandom(8).hex()}", make, seeds
+        self.name = f"generated column {os.urandom(8).hex()}"
+        self.make = make
+        self.seeds = seeds
 
     def values(self, block: Block) -> Column:
         """Returns the column of a block. A table that is not part of a dataset gets new values."""
@@ -76,11 +78,13 @@ class _Generate(Producer):
     name = "NumberRows"
 
     def __init__(self, source: Node, generated: Sequence[Generated]) -> None:
-        self.inputs, self._generated = (source,), generated
+        self.inputs = (source,)
+        self._generated = generated
         self.varies = any(each.seeds.vary for each in generated)
 
     def work(self, run: Run) -> Iterator[Work]:
-        makers, first_row = {each.name: partial(each.make, each.seeds.draw()) for each in self._generated}, 0
+        makers = {each.name: partial(each.make, each.seeds.draw()) for each in self._generated}
+        first_row = 0
         for part in self.inputs[0].parts(run):
             yield Work(partial(_with_generated, makers, first_row, part.counted()), part.rows, part.ref)
             first_row += part.rows
@@ -107,10 +111,12 @@ def evaluated(
     With ``groups``, each block has the rows of one key, and the keys are spread over at least ``partitions`` tasks.
     """
     needs = list(dict.fromkeys(needs))
-    generated, classes = [each for each in needs if isinstance(each, Generated)], [each for each in needs if isinstance(each, Function)]
+    generated = [each for each in needs if isinstance(each, Generated)]
+    classes = [each for each in needs if isinstance(each, Function)]
     apply = partial(_evaluate, operation, [each.name for each in generated])
     steps = [Step(name, apply, prepare=partial(_construct, classes), unit="any")]
-    source, compute = _Generate(source, generated) if generated else source, Compute.of(name, options, is_class=bool(classes))
+    source = _Generate(source, generated) if generated else source
+    compute = Compute.of(name, options, is_class=bool(classes))
     if groups is not None:
         grouped = ByKey("GroupBy", [(source, groups)], groups.sort, partitions)
         return Map(grouped, [Step("", partial(_in_groups, groups.names)), *steps, RESIZE], compute, whole=True)

@@ -49,7 +49,8 @@ class Exchange:
     """The rows that a node holds during a run: for each of its inputs, the parts that have not moved on yet."""
 
     def __init__(self, run: Run, node: Node, deciding: Sequence[Deciding] = ()) -> None:
-        self._run, self._name = run, node.name
+        self._run = run
+        self._name = node.name
         run.progress.last_node = None
         self._deciding: Sequence[Deciding | None] = deciding or [None] * len(node.inputs)  # of each input, until it is cut into shards
         self._stats = StageStats(f"{node.name}: input")
@@ -77,7 +78,9 @@ class Exchange:
 
     def _bundles(self, parts: deque[Part]) -> Iterator[tuple[list[Part], int]]:
         """Empties a queue, in portions of the size of a partition. Yields each with the number of its first row."""
-        bundle, size, first_row = [], 0, 0
+        bundle = []
+        size = 0
+        first_row = 0
         while parts:
             if (part := parts.popleft()).rows:
                 bundle.append(part)
@@ -116,7 +119,8 @@ class Exchange:
             shards[0] = list(map(list, self.sides))
         else:
             for at, (side, assign, deciding) in enumerate(zip(self.sides, assigns, self._deciding, strict=True)):
-                cuts, forecast = self._cuts(side, assign, deciding), Forecast(total=partial(Total, count_rows(side)))
+                cuts = self._cuts(side, assign, deciding)
+                forecast = Forecast(total=partial(Total, count_rows(side)))
                 for part in self._holding(run_stage(self._run, f"{self._name}: partition", cuts, (), forecast=forecast)):
                     shards[part.partition][at].append(replace(part, partition=0))
             self._deciding = [None] * len(self.sides)  # the origin of a shard has the layout, and is verified when the shard is loaded
@@ -138,7 +142,8 @@ def _most_frequent(keys: Block) -> int:
 
 def _sample(order: Order, fraction: float, parts: Sequence[Part], first_row: int) -> Iterator[Block]:
     """Yields the keys and the numbers of some rows, in the order of the rows."""
-    random, samples = np.random.default_rng(0), []
+    random = np.random.default_rng(0)
+    samples = []
     for part in parts:
         rows = np.sort(random.choice(part.rows, math.ceil(part.rows * fraction), replace=False))
         samples.append(order.keys(tables.take(tables.select(part.load(), order.names), rows)).append_column(_ROW, columns.to_arrow(rows + first_row)))
@@ -203,9 +208,15 @@ class ByKey(Producer):
         needs_order: bool = False,
         has_states: bool = False,
     ) -> None:
-        self.name, self.inputs, self._orders = name, [node for node, _ in sources], [order for _, order in sources]
-        self._combine, self._partitions, self._exact, self._bounds = combine, partitions, exact, bounds
-        self._splits_keys, self._needs_order = splits_keys, needs_order
+        self.name = name
+        self.inputs = [node for node, _ in sources]
+        self._orders = [order for _, order in sources]
+        self._combine = combine
+        self._partitions = partitions
+        self._exact = exact
+        self._bounds = bounds
+        self._splits_keys = splits_keys
+        self._needs_order = needs_order
         self._deciding: list[Deciding] = [_all_columns if has_states else order.keys for order in self._orders]
 
     def planned_total(self, run: Run) -> Total | None:
@@ -235,7 +246,9 @@ class Repartition(Producer):
     """The same rows in a given number of blocks."""
 
     def __init__(self, source: Node, blocks: int) -> None:
-        self.name, self.inputs, self._blocks = f"Repartition({blocks})", (source,), blocks
+        self.name = f"Repartition({blocks})"
+        self.inputs = (source,)
+        self._blocks = blocks
 
     def rows(self) -> int | None:
         return self.inputs[0].rows()

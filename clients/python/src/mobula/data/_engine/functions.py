@@ -49,8 +49,10 @@ class Function:
             raise TypeError(f"{operator} needs a function, or a class with __call__, not {fn!r}")
         options = dict(given)
         self.name = f"{operator.title().replace('_', '')}({_name_of(fn)})"
-        self._args, self._kwargs = tuple(options.pop("fn_args", None) or ()), options.pop("fn_kwargs", None) or {}
-        args, kwargs = tuple(options.pop("fn_constructor_args", None) or ()), options.pop("fn_constructor_kwargs", None) or {}
+        self._args = tuple(options.pop("fn_args", None) or ())
+        self._kwargs = options.pop("fn_kwargs", None) or {}
+        args = tuple(options.pop("fn_constructor_args", None) or ())
+        kwargs = options.pop("fn_constructor_kwargs", None) or {}
         if (args or kwargs) and not isinstance(fn, type):
             raise ValueError(f"fn_constructor_args and fn_constructor_kwargs are for a class, but {operator} was given a function")
         self._construct = partial(fn, *args, **kwargs) if isinstance(fn, type) else None
@@ -74,7 +76,9 @@ class Function:
 
     def results(self, inputs: Iterable[object]) -> Iterator[Any]:
         """Yields what the function returns for each input. The caller must copy a result before it asks for the next."""
-        fn, args, kwargs = self.prepare(), self._args, self._kwargs
+        fn = self.prepare()
+        args = self._args
+        kwargs = self._kwargs
         results = (fn(each, *args, **kwargs) for each in inputs)  # not map(), which a StopIteration of the function would end in silence
         return awaited(results) if is_async(fn) else results
 

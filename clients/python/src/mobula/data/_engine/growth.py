@@ -38,7 +38,8 @@ class Growth:
 
     def __init__(self, context: DataContext, operators: Sequence[tuple[str, Compute]]) -> None:
         """Waits until the cluster has nodes for the operators. Raises ValueError if it can never have them."""
-        self._context, self._operators = context, operators
+        self._context = context
+        self._operators = operators
         self._demand = NodeDemand("data")
         pools = [_need(compute, 1) for _, compute in operators if compute.pool and compute.needs()]
         tasks = {repr(need := _need(compute, 1)): need for _, compute in operators if not compute.pool and compute.needs()}
@@ -69,16 +70,19 @@ class Growth:
             self._note(Capacity.read())
         needs = [self._lacking(stage, tasks_hold_cpus) for stage in stages if stage.blocked_s >= elapsed * _BLOCKED_SHARE]
         self._demand.state(needs, self.capacity)
-        self._updated_at, grown = time.monotonic(), False
+        self._updated_at = time.monotonic()
+        grown = False
         for stage in stages:
             stage.blocked_s = 0.0
             if (width := self.present.width(stage.compute)) > stage.workers.size_max:
-                stage.workers.size_max, grown = width, True
+                stage.workers.size_max = width
+                grown = True
         return grown
 
     def _lacking(self, stage: Stage, tasks_hold_cpus: bool) -> Need:
         """Returns what a stage needs to double its workers. The amount of its input is usually not known."""
-        compute, size = stage.compute, stage.workers.size_max
+        compute = stage.compute
+        size = stage.workers.size_max
         wanted = min(self.possible.width(compute), max(2 * size, compute.pool.min_size if compute.pool else 0))
         if not compute.needs() and (compute.pool or not tasks_hold_cpus):
             return _need(compute, wanted)  # Its workers use CPUs that count as free.

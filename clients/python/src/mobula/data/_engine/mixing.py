@@ -25,7 +25,8 @@ class Mix(Node):
     name = "Mix"
 
     def __init__(self, sources: Sequence[Node], weights: Sequence[float] | None, stopping: MixStoppingCondition) -> None:
-        self.inputs, self._stopping = sources, MixStoppingCondition(stopping)
+        self.inputs = sources
+        self._stopping = MixStoppingCondition(stopping)
         self._weights = [1.0] * len(sources) if weights is None else list(weights)
         if len(self._weights) != len(sources) or not all(0 < weight < math.inf for weight in self._weights):
             raise ValueError(f"weights must have a positive number for each of the {len(sources)} datasets, not {weights}")
@@ -34,7 +35,8 @@ class Mix(Node):
         return None if self._stopping == MixStoppingCondition.STOP_ON_SHORTEST else combined([source.total(run) for source in self.inputs])
 
     def parts(self, run: Run) -> Iterator[Part]:
-        streams, rows = {at: source.parts(run) for at, source in enumerate(self.inputs)}, [0] * len(self.inputs)
+        streams = {at: source.parts(run) for at, source in enumerate(self.inputs)}
+        rows = [0] * len(self.inputs)
         while streams:
             due = min(streams, key=lambda at: (rows[at] / self._weights[at], -self._weights[at]))
             if (part := next(streams[due], None)) is not None:

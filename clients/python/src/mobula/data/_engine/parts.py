@@ -97,7 +97,8 @@ class Part:
 
     def slice(self, start: int, stop: int) -> Part:
         """Returns some of the rows."""
-        rows, whole = stop - start, self.counted()
+        rows = stop - start
+        whole = self.counted()
         return whole if rows == self.rows else replace(whole, rows=rows, nbytes=self.nbytes * rows // self.rows, start=(self.start or 0) + start)
 
 

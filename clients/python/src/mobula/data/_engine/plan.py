@@ -100,13 +100,15 @@ def bundled(work: Iterable[Work], rows: int) -> Iterable[list[Work]]:
 
 
 def _bundles(work: Iterable[Work], rows: int) -> Iterator[list[Work]]:
-    bundle, bundle_rows = [], 0
+    bundle = []
+    bundle_rows = 0
     for each in work:
         bundle.append(each)
         bundle_rows += rows if each.rows is None else each.rows
         if bundle_rows >= rows:
             yield bundle
-            bundle, bundle_rows = [], 0
+            bundle = []
+            bundle_rows = 0
     if bundle:
         yield bundle
 
@@ -137,10 +139,14 @@ class Map(Node):
 
     def __init__(self, source: Node, steps: Sequence[Step], compute: Compute = DEFAULT, *, whole: bool = False) -> None:
         self.name = "->".join(step.name for step in steps if step.name)
-        self.inputs, self.steps, self.compute, self.whole = (source,), steps, compute, whole
+        self.inputs = (source,)
+        self.steps = steps
+        self.compute = compute
+        self.whole = whole
 
     def parts(self, run: Run) -> Iterator[Part]:
-        source, name = self.inputs[0], self.name
+        source = self.inputs[0]
+        name = self.name
         work = source.offer(run, self.steps) if self.whole or (self.compute == source.compute and not self.compute.pool) else None
         if work is None:
             loads = (loading([part]) for part in source.parts(run))
@@ -177,11 +183,14 @@ class Limit(Node):
     """The first rows."""
 
     def __init__(self, source: Node, limit: int) -> None:
-        self.name, self.inputs = f"Limit({limit})", (source.shortened(limit),)
-        self._source, self._limit = source, limit
+        self.name = f"Limit({limit})"
+        self.inputs = (source.shortened(limit),)
+        self._source = source
+        self._limit = limit
 
     def parts(self, run: Run) -> Iterator[Part]:
-        parts, missing = self.inputs[0].parts(run), self._limit
+        parts = self.inputs[0].parts(run)
+        missing = self._limit
         while (part := next(parts, None)) and part.rows < missing:
             missing -= part.rows
             yield part.counted()
@@ -240,7 +249,8 @@ class Zip(Producer):
         self.inputs = left, right
 
     def work(self, run: Run) -> Iterator[Work]:
-        right, rows = Slicer(self.inputs[1].parts(run)), 0
+        right = Slicer(self.inputs[1].parts(run))
+        rows = 0
         for part in self.inputs[0].parts(run):
             others = right.take(part.rows)
             rows += count_rows(others)
@@ -253,7 +263,8 @@ class Zip(Producer):
 
 
 def _zip(left: Part, right: Sequence[Part]) -> Iterator[Block]:
-    block, other = left.load(), gather(right)
+    block = left.load()
+    other = gather(right)
     for name, values in zip(other.column_names, other.columns, strict=True):
         candidates = (f"{name}_{n}" if n else name for n in count())
         block = tables.with_column(block, next(each for each in candidates if each not in block.column_names), values)
@@ -264,7 +275,9 @@ class Rebatch(Producer):
     """The same rows in blocks of a given length."""
 
     def __init__(self, source: Node, block_rows: int) -> None:
-        self.name, self.inputs, self._block_rows = f"Repartition({block_rows} rows)", (source,), block_rows
+        self.name = f"Repartition({block_rows} rows)"
+        self.inputs = (source,)
+        self._block_rows = block_rows
 
     def work(self, run: Run) -> Iterator[Work]:
         slicer = Slicer(self.inputs[0].parts(run))

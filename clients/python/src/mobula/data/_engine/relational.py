@@ -63,7 +63,8 @@ def _prefix(at: int) -> str:
 
 def _results(keys: Sequence[str], aggregations: Sequence[Aggregation], block: Block) -> Block:
     groups = Groups(block, keys)
-    named, seen = groups.keys(), Counter(keys)
+    named = groups.keys()
+    seen = Counter(keys)
     for at, each in enumerate(aggregations):
         seen[each.name] += 1
         name = each.name if seen[each.name] == 1 else f"{each.name}_{seen[each.name]}"
@@ -92,7 +93,8 @@ class Join:
             raise ValueError(f"a join needs the same number of keys on both sides, not {self.left.names} and {self.right.names}")
 
     def _matches(self, left: Block, right: Block) -> Matches:
-        lefts, rights = list(self.left.names), list(self.right.names)
+        lefts = list(self.left.names)
+        rights = list(self.right.names)
         for pair in self.also_equal if len(left) and len(right) else ():
             own, other = pair if pair[0] in left.column_names else pair[::-1]
             tables.check_columns([*left.column_names, *right.column_names], pair)
@@ -103,7 +105,8 @@ class Join:
         return Matches(replace(self.left, names=lefts).keys(left), replace(self.right, names=rights).keys(right))
 
     def __call__(self, left: Block, right: Block) -> Block:
-        left, right = _with_keys(left, self.left), _with_keys(right, self.right)
+        left = _with_keys(left, self.left)
+        right = _with_keys(right, self.right)
         if self.how not in ("left_outer", "left_anti", "full_outer"):
             left = candidates(left, self.left, right, self.right)
         if self.how not in ("right_outer", "right_anti", "full_outer"):
@@ -114,7 +117,8 @@ class Join:
             return (left if is_left else right).take(matches.rows(left=is_left, matched=self.how.endswith("semi")))
         lefts, rights = matches.pairs(all_left=self.how in ("left_outer", "full_outer"), all_right=self.how in ("right_outer", "full_outer"))
         del matches  # or it would stay in memory beside the result
-        left, right = left.take(lefts), right.take(rights)
+        left = left.take(lefts)
+        right = right.take(rights)
         if self.how == "full_outer":
             for own, other in zip(self.left.names, self.right.names, strict=True):
                 left = tables.with_column(left, own, _coalesced(left[own], right[other]))

@@ -80,7 +80,8 @@ class Run:
 
     def workers(self, name: str, steps: Sequence[Step], compute: Compute, cpus: CpuPolicy) -> Workers:
         """Returns the workers of a stage."""
-        width, most = self._growth.present.width(compute), self._growth.possible.width(compute)
+        width = self._growth.present.width(compute)
+        most = self._growth.possible.width(compute)
         steps = steps if self.allows_pickles else list(map(refusing_pickles, steps))
         if compute.pool:
             if most < compute.pool.min_size:

@@ -64,7 +64,9 @@ class Seeds:
 
     def __init__(self, seed: Seed, purpose: Purpose = Purpose.LOTS) -> None:
         config = seed if isinstance(seed, RandomSeedConfig) else RandomSeedConfig(seed, reseed_after_execution=False)
-        self._seed, self._purpose, self._runs = config.seed, purpose, 0
+        self._seed = config.seed
+        self._purpose = purpose
+        self._runs = 0
         self.vary = config.seed is None or config.reseed_after_execution
 
     def draw(self) -> int:
@@ -82,7 +84,8 @@ def lots(seed: int, first_row: int, rows: int) -> Array:
 
 class _Random(Node):
     def __init__(self, source: Node, seed: Seed) -> None:
-        self.inputs, self._seeds = (source,), Seeds(seed)
+        self.inputs = (source,)
+        self._seeds = Seeds(seed)
         self.varies = self._seeds.vary
 
 
@@ -91,14 +94,16 @@ class Sample(_Random, Producer):
 
     def __init__(self, source: Node, seed: Seed, fraction: float) -> None:
         super().__init__(source, seed)
-        self.name, self._fraction = f"RandomSample({fraction:g})", fraction
+        self.name = f"RandomSample({fraction:g})"
+        self._fraction = fraction
 
     def planned_total(self, run: Run) -> Total | None:
         total = self.inputs[0].total(run)
         return total and Total(round(total.rows * self._fraction), True)
 
     def work(self, run: Run) -> Iterator[Work]:
-        seed, first_row = self._seeds.draw(), 0
+        seed = self._seeds.draw()
+        first_row = 0
         for part in self.inputs[0].parts(run):
             # To count here what the task will keep lets the next stage fill its batches.
             rows = len(_chosen(seed, self._fraction, first_row, part.rows))
@@ -123,7 +128,8 @@ class Shuffle(_Random, Producer):
         return self.inputs[0].rows()
 
     def work(self, run: Run) -> Iterator[Work]:
-        exchange, seed = Exchange(run, self), self._seeds.draw()
+        exchange = Exchange(run, self)
+        seed = self._seeds.draw()
         count = exchange.partitions(min(len(exchange.sides[0]), 2 * run.widest))
         for sides in exchange.scatter([partial(_by_lot, seed, count)], count):
             yield exchange.finish(partial(_in_order_of_lots, seed), sides, count_rows(sides[0]))
@@ -163,13 +169,15 @@ class ShuffleBatches(_Random, Producer):
 
     def __init__(self, source: Node, seed: Seed, size: int | None, compute: Compute) -> None:
         super().__init__(source, seed)
-        self._size, self.compute = size, compute
+        self._size = size
+        self.compute = compute
 
     def rows(self) -> int | None:
         return self.inputs[0].rows()
 
     def work(self, run: Run) -> Iterator[Work]:
-        seed, first_row = self._seeds.draw(), 0
+        seed = self._seeds.draw()
+        first_row = 0
         for parts in _whole_batches(self.inputs[0].parts(run), self._size or 1):
             rows = count_rows(parts)
             yield Work(partial(_shuffled_batches, seed, self._size or rows, first_row, parts), rows, parts[0].ref)

@@ -79,8 +79,11 @@ class Segments:
     """One attempt of a task. ``position`` is where the attempt stands after the blocks that it has given."""
 
     def __init__(self, steps: Sequence[Step], work: Sequence[Work], context: TaskContext, start: Position) -> None:
-        self.position, self.meter = start, Meter(steps)
-        self._steps, self._context, self._input = steps, context, _Input(work, start)
+        self.position = start
+        self.meter = Meter(steps)
+        self._steps = steps
+        self._context = context
+        self._input = _Input(work, start)
         units = [step.unit for step in steps]
         self._is_one_segment = "task" in units
         self._row_for_row = all(step.keeps_rows and step.unit in ("any", "row") for step in steps) and not self._input.verified
@@ -94,7 +97,8 @@ class Segments:
     def outputs(self) -> Iterator[tuple[Output, int]]:
         """Yields each block with its partition."""
         held: list[Block] = []
-        held_bytes, rows = 0, self.position.output_rows
+        held_bytes = 0
+        rows = self.position.output_rows
         reached: Position | None = None  # the position after the held blocks, if a segment ends there
         # With a limit of 0 the first segment still runs, and gives a block that shows the columns.
         while not self._input.exhausted and (self._limit is None or rows < self._limit or not self._input.rows):
@@ -104,7 +108,9 @@ class Segments:
                     yield self._give(held, reached)
                     held_bytes = 0
                 held.append(block)
-                held_bytes, rows, reached = held_bytes + size, rows + len(block), None
+                held_bytes = held_bytes + size
+                rows = rows + len(block)
+                reached = None
                 del block  # or it would stay in memory while the next is made
             reached = Position(self._input.rows, self._input.checksum, 0 if self._limit is None else rows)
             if held and held_bytes >= self._block_bytes // 2:
@@ -130,7 +136,8 @@ class Segments:
 
     def _feed(self) -> Iterator[Block]:
         """Yields the input of one segment."""
-        first, length = self._input.rows, None if self._is_one_segment else self._rows_min
+        first = self._input.rows
+        length = None if self._is_one_segment else self._rows_min
         while (block := self._input.take(None if length is None else first + length - self._input.rows)) is not None:
             yield block
             del block
@@ -143,7 +150,8 @@ class Segments:
 
     def _give(self, held: list[Block], stop: Position | None) -> tuple[Output, int]:
         """Empties a list of blocks into one."""
-        block, start = tables.compact(held), self.position
+        block = tables.compact(held)
+        start = self.position
         held.clear()
         if stop is None and self._row_for_row:
             stop = Position(start.input_rows + len(block), self._input.checksum)

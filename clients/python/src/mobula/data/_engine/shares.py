@@ -15,8 +15,11 @@ class Shares:
     """What each operator may use of some nodes. ``cpus`` is how many CPUs the run may keep busy."""
 
     def __init__(self, nodes: Sequence[Machine], context: DataContext, operators: Sequence[tuple[str, Compute]]) -> None:
-        self._nodes, self._operators, self._total = nodes, operators, total(nodes)
-        limits, excluded = context.execution_options.resource_limits, context.execution_options.exclude_resources
+        self._nodes = nodes
+        self._operators = operators
+        self._total = total(nodes)
+        limits = context.execution_options.resource_limits
+        excluded = context.execution_options.exclude_resources
         self._usable = dict(self._total)
         for name, limit, less in ("CPU", limits.cpu, excluded.cpu), ("GPU", limits.gpu, excluded.gpu), ("memory", limits.memory, excluded.memory):
             self._usable[name] = min(self._total.get(name, 0) - (less or 0), math.inf if limit is None else limit)
@@ -41,7 +44,8 @@ class Shares:
 
     def width(self, compute: Compute) -> int:
         """Returns the most tasks or actors that a stage has at a time."""
-        strategy, needs = compute.strategy, compute.needs()
+        strategy = compute.strategy
+        needs = compute.needs()
         asked = strategy.size if isinstance(strategy, TaskPoolStrategy) else strategy.max_size
         fitting = [int(self._room(compute, resource) / amount + 1e-9) for resource, amount in needs.items()]
         limits = [*fitting, asked] if asked else fitting or [self.cpus]

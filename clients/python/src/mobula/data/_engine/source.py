@@ -79,7 +79,11 @@ class Read(Node):
     """Reads a source. ``blocks`` is how many the program wants; ``limit`` is how many rows anybody will take."""
 
     def __init__(self, source: Source, compute: Compute, blocks: int | None = None, limit: int | None = None) -> None:
-        self.name, self.source, self.compute, self._blocks, self._limit = source.name, source, compute, blocks, limit
+        self.name = source.name
+        self.source = source
+        self.compute = compute
+        self._blocks = blocks
+        self._limit = limit
         self.varies = source.varies
 
     def prepare(self, run: Run) -> None:
@@ -96,7 +100,8 @@ class Read(Node):
             bounds = _bounds_by_size([max(1, size) for _, size in pieces], self._wanted(run), 2 * run.block_bytes)
         # A task that gives few rows is not to read a whole block first.
         block_bytes = run.block_bytes if self._limit is None else None
-        all_bytes, repeatable = sum(max(1, size) for _, size in pieces), self.source.repeatable
+        all_bytes = sum(max(1, size) for _, size in pieces)
+        repeatable = self.source.repeatable
         return [_joined(pieces[a:b], all_bytes, block_bytes, repeatable, run.allows_pickles) for a, b in pairwise(bounds) if b > a]
 
     def work(self, run: Run) -> list[Work]:
@@ -144,7 +149,8 @@ class Read(Node):
 def _bounds_by_size(sizes: Sequence[int], tasks: int, task_bytes: int) -> list[int]:
     """Returns where to cut pieces into about so many tasks, or more if those would be large."""
     target = min(task_bytes, sum(sizes) / tasks)
-    bounds, held = [0], 0
+    bounds = [0]
+    held = 0
     for at, size in enumerate(sizes):
         if held and held + size / 2 > target:
             bounds.append(at)
@@ -154,7 +160,8 @@ def _bounds_by_size(sizes: Sequence[int], tasks: int, task_bytes: int) -> list[i
 
 
 def _joined(pieces: Sequence[tuple[Work, int]], all_bytes: int, block_bytes: int | None, repeatable: bool, allows_pickles: bool) -> Work:
-    work, share = [each for each, _ in pieces], sum(max(1, size) for _, size in pieces) / all_bytes
+    work = [each for each, _ in pieces]
+    share = sum(max(1, size) for _, size in pieces) / all_bytes
     rows = [each.rows for each in work if each.rows is not None]
     return Work(partial(_read, work, block_bytes, allows_pickles), sum(rows) if len(rows) == len(work) else None, repeatable=repeatable, share=share)
 

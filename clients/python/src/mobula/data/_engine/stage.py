@@ -23,7 +23,8 @@ from mobula.exceptions import RayTaskError, TimeLimitExceededError
 
 T = TypeVar("T")
 
-_AHEAD_OF_READER, _AHEAD_OF_STRAGGLER = 1.5, 32
+_AHEAD_OF_READER = 1.5
+_AHEAD_OF_STRAGGLER = 32
 """How many tasks a stage has, in multiples of those that run at a time, while its first one has a block for the reader and while it has none."""
 _HELD_BACK_BYTES_MAX = 128 << 20
 """How much output of one segment a stage holds back until the segment ends. With a small budget it is half of the budget."""
@@ -155,14 +156,17 @@ class Stage:
             self._tasks.popleft()
 
     def _take(self, task: _Task, stream: Stream) -> None:
-        ref, receiver = next(stream, None), task.receiver
+        ref = next(stream, None)
+        receiver = task.receiver
         if ref is None or ref is stream._generator_ref:
             del self._running[stream]
             self.workers.ended(stream)
             if ref is None and not receiver.is_complete:  # a retry gave fewer items than the stream already had
                 self._resume(task)
                 return
-            task.has_ended, task.work, task.is_resuming = True, (), False
+            task.has_ended = True
+            task.work = ()
+            task.is_resuming = False
             receiver.release()
             if ref is not None:
                 mobula.get(ref)  # which raises the task's error
@@ -191,10 +195,13 @@ class Stage:
     def _resume(self, task: _Task) -> None:
         self.stats.hold(-task.receiver.held_bytes())
         self.stats.rows -= task.later_rows
-        position, key = task.receiver.resume(), self._run.progress.new_key()
+        position = task.receiver.resume()
+        key = self._run.progress.new_key()
         self.progress.task_reached(task.key, Count(position.input_rows, task.rows))
         self.progress.task_resumed(task.key, key)
-        task.key, task.later_rows, task.is_resuming = key, 0, True
+        task.key = key
+        task.later_rows = 0
+        task.is_resuming = True
         self._submit(task, position)
 
     def restart_queued(self) -> None:

@@ -55,17 +55,22 @@ def run_steps(
     steps: Sequence[Step], work: Sequence[Work], context: TaskContext, start: Position, channel: Channel, near: object = None
 ) -> Iterator[Any]:
     """Yields the items of a task's stream. ``near`` is an argument only so that the task runs where that block is stored."""
-    began, summarized = time.process_time(), 0
+    began = time.process_time()
+    summarized = 0
     segments = Segments(steps, work, context, start)
     with sender.reporting(channel, segments.meter.count):
         for output, partition in segments.outputs():
-            now, block, so_far = time.process_time(), output.block, segments.meter.summarized_rows()
-            counted, nulls = len(block) if so_far is None else so_far - summarized, tables.null_columns(block)
+            now = time.process_time()
+            block = output.block
+            so_far = segments.meter.summarized_rows()
+            counted = len(block) if so_far is None else so_far - summarized
+            nulls = tables.null_columns(block)
             label = Label(output.origin, len(block), block.nbytes, block.schema, nulls, partition, now - began, context.choices, counted)
             yield label
             yield output._replace(block=tables.for_storing(block))
             yield label
-            began, summarized = now, so_far or 0
+            began = now
+            summarized = so_far or 0
             del output, block  # or they would stay in memory while the next is made
     yield segments.position
 
@@ -102,7 +107,8 @@ class Receiver:
     def __init__(self, name: str, held_bytes_max: int) -> None:
         self.parts: deque[Part] = deque()
         self.is_complete = self.is_broken = False
-        self._name, self._held_bytes_max = name, held_bytes_max
+        self._name = name
+        self._held_bytes_max = held_bytes_max
         self._position = self._resumable = Position()
         self._held: list[Part] = []
         self._overflowed = False  # parts after the resumable position were handed on
@@ -138,7 +144,9 @@ class Receiver:
         self._held.append(part)
         self._position = stop
         if stop.resumable:
-            self._resumable, self._overflowed, self._resumes = stop, False, 0
+            self._resumable = stop
+            self._overflowed = False
+            self._resumes = 0
             self.release()
         elif self._overflowed or self.held_bytes() > self._held_bytes_max:
             self._overflowed = True
@@ -164,5 +172,8 @@ class Receiver:
         if self._resumes > _RESUMES_MAX:
             raise RuntimeError(f"a task of {self._name} failed {self._resumes} times at input row {self._resumable.input_rows} of the task")
         self._held.clear()
-        self._position, self._label, self._block, self.is_broken = self._resumable, None, None, False
+        self._position = self._resumable
+        self._label = None
+        self._block = None
+        self.is_broken = False
         return self._position

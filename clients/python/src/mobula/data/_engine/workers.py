@@ -67,7 +67,8 @@ def _remote_steps(name: str, imports: tuple[str, ...], options: Mapping[str, Any
     remote: Any = mobula.remote
     # A pause for the reader would count towards a time limit.
     function = remote(**({} if options.get("time_limit") else _AHEAD), **options)(run_steps)
-    function._function_name, function._code.imports = fitting_name(name), imports
+    function._function_name = fitting_name(name)
+    function._code.imports = imports
     return function
 
 
@@ -82,8 +83,11 @@ class Tasks:
 
     def __init__(self, name: str, steps: Sequence[Step], options: Mapping[str, Any], width: int, cpus: CpuPolicy) -> None:
         self.size_max = width
-        self._name, self._options, self._cpus = name, options, cpus
-        self._steps, self._imports = mobula.put(steps), slow_imports.predict(steps)
+        self._name = name
+        self._options = options
+        self._cpus = cpus
+        self._steps = mobula.put(steps)
+        self._imports = slow_imports.predict(steps)
         self._functions: dict[bool, Any] = {}
         self._running: set[Stream] = set()
 
@@ -91,7 +95,9 @@ class Tasks:
         if reserves_cpu not in self._functions:
             # To name a strategy also keeps the tasks out of a placement group in which the reader runs.
             defaults = {"scheduling_strategy": "DEFAULT"} if reserves_cpu else {"num_cpus": 0, "scheduling_strategy": "SPREAD"}
-            name, imports, options = self._name, self._imports, {**defaults, **self._options}
+            name = self._name
+            imports = self._imports
+            options = {**defaults, **self._options}
             plain = all(isinstance(value, str | int | float) for value in options.values())
             self._functions[reserves_cpu] = _shared_remote_steps(name, imports, **options) if plain else _remote_steps(name, imports, options)
         return self._functions[reserves_cpu]
@@ -137,7 +143,9 @@ def _silence(results: Iterable[mobula.ObjectRef[Any]]) -> None:
 
 def _end(tasks: Sequence[mobula.ObjectRef[int]], grace_s: float) -> None:
     """Kills the tasks that do not end in time. To interrupt them could leave half an import of pandas in a worker that others use next."""
-    session, ids = tasks[0]._session, [task._id for task in tasks]  # not mobula.wait, which would begin a session if this one has ended
+    # not mobula.wait, which would begin a session if this one has ended
+    session = tasks[0]._session
+    ids = [task._id for task in tasks]
     with contextlib.suppress(RayError):
         for task, has_ended in zip(ids, session.waits.wait(ids, len(ids), grace_s), strict=True):
             if not has_ended:

@@ -33,7 +33,8 @@ def identify(path: str) -> Identity | None:
     sent = copies.current()
     if not (name := sent.name_of(path)) or not os.path.isfile(path):
         return None
-    status, copy = os.stat(path), sent.copy_of(path)
+    status = os.stat(path)
+    copy = sent.copy_of(path)
     is_copied = copy is not None and os.path.getsize(copy) == status.st_size
     return Identity(name, status.st_size, status.st_mtime_ns, _checksum(path, status.st_ctime_ns) if is_copied else None)
 

@@ -20,7 +20,8 @@ from mobula.data._io.files import Opener
 from mobula.data._io.text import CHUNK, decoded, open_utf8, wrong_encoding
 from mobula.data._lazy import pa
 
-_HEAD_BYTES, _HEAD_LINES = 64 << 10, 200
+_HEAD_BYTES = 64 << 10
+_HEAD_LINES = 200
 _ROW_NUMBER = re.compile(r"Row #(\d+): ")
 _COLUMN_NUMBER = re.compile(r"In CSV column #(\d+): ")
 
@@ -55,10 +56,12 @@ class CsvFormat:
             yield _CsvChunk(file, b"", records.lines)
             if is_first_pass and not file.needs_first_pass():
                 return
-            lines, last = records.lines, b""
+            lines = records.lines
+            last = b""
             while data := records.rows(file.grammar, read.block_size if read else CHUNK):
                 yield _CsvChunk(file, data, lines)
-                lines, last = records.lines, last if data.isspace() else data
+                lines = records.lines
+                last = last if data.isspace() else data
             if warns:
                 csv_layout.warn_of_totals(last, file.parse.delimiter, open_file.file.path)
 
@@ -195,7 +198,8 @@ class _CsvChunk:
     def _convert(self, on_invalid_row: Callable[[Any], str], names: list[str], **changes: object) -> Block:
         from pyarrow import csv
 
-        parse, convert = copy.copy(self.file.parse), copy.copy(self.file.convert)
+        parse = copy.copy(self.file.parse)
+        convert = copy.copy(self.file.convert)
         parse.invalid_row_handler = on_invalid_row
         for name, value in {"include_columns": names, **changes}.items():
             setattr(convert, name, value)
@@ -211,7 +215,8 @@ class _CsvChunk:
 
     def _explained(self, error: str) -> ValueError:
         """Returns an error of Arrow with the line in the file and the remedy."""
-        column, where = _COLUMN_NUMBER.match(error), ""
+        column = _COLUMN_NUMBER.match(error)
+        where = ""
         if row := _ROW_NUMBER.search(error):
             where = f"line {self.lines_above + self.file.grammar.lines_before(self.data, int(row[1])) + 1}: "
         cause = _ROW_NUMBER.sub("", _COLUMN_NUMBER.sub("", error.removeprefix("CSV parse error: "), 1), 1)

@@ -63,7 +63,8 @@ def _records(lines: Sequence[str], delimiter: str, hints: Hints) -> list[_Record
     reader = csv.reader(
         lines, delimiter=delimiter, quotechar=hints.quote, escapechar=escape, quoting=csv.QUOTE_MINIMAL if hints.quote else csv.QUOTE_NONE
     )
-    found, line = [], 0
+    found = []
+    line = 0
     try:
         for cells in reader:
             if "".join(cells).strip() and not (line == 0 and _NAMED_DELIMITER.fullmatch(lines[0])):
@@ -143,7 +144,8 @@ class _Reading:
     """The first lines of a file as one delimiter cuts them."""
 
     def __init__(self, lines: Sequence[str], delimiter: str, hints: Hints) -> None:
-        self.delimiter, self._quote = delimiter, hints.quote
+        self.delimiter = delimiter
+        self._quote = hints.quote
         rows = _records(lines, delimiter, hints)
         at = _header(rows) if hints.may_have_titles else 0
         self.guesses_title = bool(at) and not _is_set_apart(rows, at)
@@ -158,7 +160,8 @@ class _Reading:
         """Reports whether every quote belongs to a quoted cell."""
         if not self._quote:
             return True
-        d, q = re.escape(self.delimiter), re.escape(self._quote)
+        d = re.escape(self.delimiter)
+        q = re.escape(self._quote)
         return self._quote not in re.sub(f"(?<![^{d}\n]){q}[^{q}]*+(?:{q}{q}[^{q}]*+)*(?:{q}(?![^{d}\n])|\\Z)", "", self._text)
 
     def has_only_decimal_commas(self) -> bool:

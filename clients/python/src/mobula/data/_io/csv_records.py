@@ -70,7 +70,9 @@ class Records:
     """Hands out a text in whole rows. ``lines`` is the number of lines that it has handed out."""
 
     def __init__(self, read: Callable[[int], bytes]) -> None:
-        self._read, self._held, self._has_ended = read, b"", False
+        self._read = read
+        self._held = b""
+        self._has_ended = False
         self.lines = 0
 
     def _fill(self, size: int) -> None:

@@ -32,7 +32,8 @@ class Fits(enum.Flag):
     COMMA_FLOAT = enum.auto()
 
 
-ANY, FLOAT = ~Fits.TEXT, Fits.POINT_FLOAT | Fits.COMMA_FLOAT
+ANY = ~Fits.TEXT
+FLOAT = Fits.POINT_FLOAT | Fits.COMMA_FLOAT
 _FINER_TIMES = {Fits.DATE: Fits.SECONDS | Fits.NANOSECONDS, Fits.SECONDS: Fits.NANOSECONDS, Fits.ZONED_SECONDS: Fits.ZONED_NANOSECONDS}
 
 
@@ -89,7 +90,8 @@ class CsvFindings:
 
     def schema(self) -> pa.Schema:
         """Returns the narrowest schema that holds all the rows."""
-        types, text = _arrow_types(), pa.dictionary(pa.int32(), pa.string()) if self.encodes_text else pa.string()
+        types = _arrow_types()
+        text = pa.dictionary(pa.int32(), pa.string()) if self.encodes_text else pa.string()
         usable = ~(Fits.POINT_FLOAT if self.uses_decimal_commas else Fits.COMMA_FLOAT)
         inferred = {name: next((types[each] for each in fits & usable), text) for name, fits in self.fits.items()}
         return pa.schema({name: self.declared.get(name, kind) for name, kind in inferred.items()})
@@ -118,7 +120,9 @@ class Examiner:
     """Finds the types that some columns of one chunk fit. ``convert`` parses columns, and takes fields of ConvertOptions to change."""
 
     def __init__(self, data: bytes, quote: bytes, convert: Callable[..., pa.Table], names: list[str], options: Any) -> None:
-        self._data, self._quote, self._convert = data, quote, convert
+        self._data = data
+        self._quote = quote
+        self._convert = convert
         self._table = convert(names)
         self._bits = {bit for bit in (0, 1) if str(bit) in (*options.true_values, *options.false_values)}
 

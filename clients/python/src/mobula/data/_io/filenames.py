@@ -17,7 +17,8 @@ class FilenameProvider:
     file_format: str | None = None
 
     def __init__(self, dataset_uuid: str | None = None, file_format: str | None = None) -> None:
-        self.dataset_uuid, self.file_format = dataset_uuid, file_format
+        self.dataset_uuid = dataset_uuid
+        self.file_format = file_format
 
     def get_filename_for_task(self, write_uuid: str, task_index: int) -> str:
         """Returns the name for the files of a task, which must differ from that of any other task."""

@@ -176,7 +176,11 @@ class FileSource(Source):
     """Files that are each read from beginning to end. ``growth`` estimates how many bytes of blocks one byte of a file gives."""
 
     def __init__(self, name: str, files: Files, decode: Decoder, *, rows_per_file: int | None = None, growth: int = 1) -> None:
-        self.name, self._files, self._decode, self._rows_per_file, self._growth = name, files, decode, rows_per_file, growth
+        self.name = name
+        self._files = files
+        self._decode = decode
+        self._rows_per_file = rows_per_file
+        self._growth = growth
         self.varies = files.order_varies
 
     def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:

@@ -27,7 +27,8 @@ from mobula.data._lazy import pa
 from mobula.data._progress.tracker import Total
 
 _SAMPLE_BYTES = 32 << 10
-_LOCAL_BYTES_MAX, _LOCAL_FILES_MAX = 4 << 20, 16
+_LOCAL_BYTES_MAX = 4 << 20
+_LOCAL_FILES_MAX = 16
 """Up to these sizes the program makes the first pass itself, which is faster than a task."""
 
 
@@ -94,7 +95,9 @@ class Inferred(Generic[F]):
 
 def infer(file_format: Format[F], files: Sequence[Opener], bytes_max: float = math.inf) -> Inferred[F]:
     """Makes the first pass over files, until it has seen so many bytes. The second pass reports a bad file, when it comes to that file."""
-    findings, is_complete, rows = file_format.no_findings(), True, 0
+    findings = file_format.no_findings()
+    is_complete = True
+    rows = 0
     for open_file in files:
         try:
             for chunk in file_format.chunks(open_file, is_first_pass=True, warns=True):
@@ -111,13 +114,15 @@ def infer(file_format: Format[F], files: Sequence[Opener], bytes_max: float = ma
 def _estimate_rows(text: bytes) -> int:
     """Counts the lines in a sample of a chunk, or in JSON the lines that begin an object."""
     start = max(0, (len(text) - _SAMPLE_BYTES) // 2)
-    sample, is_json = text[start : start + _SAMPLE_BYTES], text[:64].lstrip().startswith((b"{", b"["))
+    sample = text[start : start + _SAMPLE_BYTES]
+    is_json = text[:64].lstrip().startswith((b"{", b"["))
     return round(sample.count(b"\n{" if is_json else b"\n") * len(text) / max(1, len(sample)))
 
 
 def read(file_format: Format[F], inferred: Inferred[F], open_file: Opener) -> Iterator[Block]:
     """Makes the second pass over a file. Raises ValueError for rows that the first pass has not seen and that need another schema."""
-    findings, schema = inferred.findings, inferred.findings.schema()
+    findings = inferred.findings
+    schema = inferred.findings.schema()
     for chunk in file_format.chunks(open_file, is_first_pass=False, warns=not inferred.is_complete):
         if not inferred.is_complete:
             findings = findings.merged(chunk.examine(findings))
@@ -139,7 +144,10 @@ class InferredSource(Source, Generic[F]):
     """Files whose schema is inferred in the first run and then kept."""
 
     def __init__(self, name: str, files: Files, file_format: Format[F], infer_bytes: int | None) -> None:
-        self.name, self._files, self._format, self._infer_bytes = name, files, file_format, infer_bytes
+        self.name = name
+        self._files = files
+        self._format = file_format
+        self._infer_bytes = infer_bytes
         self.varies = files.order_varies
         self._inferred: Inferred[F] | None = None
         self._schema: pa.Schema | None = None

@@ -51,7 +51,8 @@ class JsonFormat:
         if is_first_pass and self.on_other_fields != "infer":
             return
         with open_utf8(open_file, self.encoding) as read:
-            lines_above, infers_times = 0, None
+            lines_above = 0
+            infers_times = None
             for data in _cut(read, self.read_options.block_size if self.read_options else 4 * CHUNK):
                 if infers_times is None:
                     infers_times = _begins_with_row(data) or (self._has_rows_of_several_lines and data.lstrip().startswith(b"{"))
@@ -61,14 +62,17 @@ class JsonFormat:
 
 def _cut(read: Callable[[int], bytes], size: int) -> Iterator[bytes]:
     """Yields a text in pieces of at least so many bytes. A closing and an opening bracket without a comma occur only at the top level."""
-    held, searched = bytearray(), size
+    held = bytearray()
+    searched = size
     while more := read(max(size + 4096 - len(held), len(held) - size, 4096)):
         held += more
         while between := _BETWEEN_VALUES.search(held, searched):
-            at, searched = between.start(), between.end()
+            at = between.start()
+            searched = between.end()
             if held[max(0, at - 4096) : at].rstrip().endswith((b"}", b"]")):
                 yield bytes(held[:at])
-                held, searched = held[at:], size
+                held = held[at:]
+                searched = size
     if held and not held.isspace():
         yield bytes(held)
 
@@ -145,7 +149,10 @@ class _JsonChunk:
 
     @cached_property
     def _rows(self) -> list[dict[str, Any]]:
-        text, decoder, at, rows = decoded(self.data), json.JSONDecoder(), 0, []
+        text = decoded(self.data)
+        decoder = json.JSONDecoder()
+        at = 0
+        rows = []
         while start := _NOT_SPACE.search(text, at):
             try:
                 value, at = decoder.raw_decode(text, start.start())
@@ -172,7 +179,8 @@ def _parse(data: bytes, schema: pa.Schema, on_other_fields: str) -> dict[str, co
     if first not in (b"{", b"["):
         raise pa.ArrowInvalid("the text does not begin with an object or an array")
     if first == b"[":  # Arrow parses only objects, so the array becomes a field.
-        data, schema = b'{"rows":%b}' % data, pa.schema({"rows": pa.list_(pa.struct(schema))})
+        data = b'{"rows":%b}' % data
+        schema = pa.schema({"rows": pa.list_(pa.struct(schema))})
     read = arrow_json.ReadOptions(use_threads=False, block_size=len(data) + 1)
     table = arrow_json.read_json(pa.BufferReader(data), read, arrow_json.ParseOptions(schema, True, on_other_fields))
     if first == b"{":

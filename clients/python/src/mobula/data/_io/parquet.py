@@ -25,16 +25,19 @@ def _batches(file: File, groups: list[int], batch_rows: int, needed: Sequence[st
     """Yields the rows of some row groups. After a transient error it reads them again, and skips the rows that it has yielded."""
     import pyarrow.parquet as pq
 
-    attempts, yielded = Attempts(file.path, file.store.retried), 0
+    attempts = Attempts(file.path, file.store.retried)
+    yielded = 0
     while True:
         try:
             with file.store.open_once(file.path_here(), seekable=True) as stream:
                 reader = pq.ParquetFile(stream, metadata=metadata, buffer_size=1 << 20, pre_buffer=not file.store.is_local)
-                present, seen = reader.schema_arrow.names, 0
+                present = reader.schema_arrow.names
+                seen = 0
                 for batch in reader.iter_batches(batch_rows, groups, [name for name in present if name in needed] or present[:1], use_threads=False):
                     if (seen := seen + len(batch)) > yielded:
                         yield batch.slice(len(batch) - (seen - yielded))
-                        attempts.failures, yielded = 0, seen
+                        attempts.failures = 0
+                        yielded = seen
             return
         except Exception as error:  # A file system that is written in Python raises the errors of its own client.
             if not attempts.pause(error):
@@ -69,7 +72,8 @@ class _WholeFileReader:
     block_bytes: int
 
     def read(self, file: File, constants: Mapping[str, object]) -> Iterator[Block]:
-        reader, (schema, metadata) = self.reader, read_metadata(file)
+        reader = self.reader
+        (schema, metadata) = read_metadata(file)
         if self.sample:
             wider = widened(reader.schema, self.sample, file, schema, constants)
             reader = replace(reader, schema=wider, names=wider.names if self.has_all_columns else reader.names)
@@ -78,7 +82,8 @@ class _WholeFileReader:
 
 
 def _batch_rows(groups: Sequence[tuple[int, int]], block_bytes: int) -> int:
-    rows, size = sum(rows for rows, _ in groups), sum(size for _, size in groups)
+    rows = sum(rows for rows, _ in groups)
+    size = sum(size for _, size in groups)
     return max(1, math.ceil(rows / max(1, round(size / block_bytes))))
 
 
@@ -99,7 +104,10 @@ class ParquetSource(Source):
     def __init__(self, files: Files, names: Sequence[str] | None, condition: Any, schema: pa.Schema | None) -> None:
         import mobula.data._blocks.extensions  # noqa: F401  # for Arrow to know ragged tensors
 
-        self._files, self.varies, self._footers, self._condition = files, files.order_varies, Footers(files, schema), condition
+        self._files = files
+        self.varies = files.order_varies
+        self._footers = Footers(files, schema)
+        self._condition = condition
         self._check_columns(names or ())
         if names and "path" in files.constants(files.found[0]) and "path" not in names:
             names = [*names, "path"]
@@ -123,7 +131,9 @@ class ParquetSource(Source):
         if self._footers.sample and tasks <= len(self._files.found):
             return self._whole_files(block_bytes)
         self._footers.complete()
-        reader, files, pieces = self._reader(), self._files.in_order(), []
+        reader = self._reader()
+        files = self._files.in_order()
+        pieces = []
         footers = self._footers.of(files)
         total = sum(size for footer in footers for _, size in footer.groups)
         for file, (_, groups) in zip(files, footers, strict=True):
@@ -138,7 +148,8 @@ class ParquetSource(Source):
         return pieces
 
     def _whole_files(self, block_bytes: int) -> list[tuple[Work, int]]:
-        footers, sample = self._footers, self._footers.sample
+        footers = self._footers
+        sample = self._footers.sample
         growth = sum(size for footer in footers.of(sample) for _, size in footer.groups) / sum(file.size for file in sample)
         reader = _WholeFileReader(self._reader(), [] if footers.is_complete or footers.given else sample, not self._names, block_bytes)
         return [(Work(partial(reader.read, file, self._files.constants(file))), round(file.size * growth)) for file in self._files.in_order()]

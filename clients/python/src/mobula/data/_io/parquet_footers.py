@@ -16,7 +16,8 @@ from mobula.data._lazy import pa
 
 _SIZE_NEEDS_A_REQUEST = ("abfs", "gcs", "s3")
 """These file systems of Arrow ask for the size of a file when they open it."""
-_SAMPLED_ABOVE, _SAMPLE_FILES = 256, 32
+_SAMPLED_ABOVE = 256
+_SAMPLE_FILES = 32
 """Of more remote files than the first number, only so many footers are read before the rows. One round trip fetches that sample."""
 
 
@@ -62,7 +63,9 @@ class Footers:
     """
 
     def __init__(self, files: Files, given: pa.Schema | None) -> None:
-        self._files, self.given, self.is_complete = files, given, False
+        self._files = files
+        self.given = given
+        self.is_complete = False
         self._known: dict[str, Footer] = {}
         self.sample = evenly(files.found, _SAMPLE_FILES) if sum(not file.store.is_local for file in files.found) > _SAMPLED_ABOVE else []
         schemas = [given or footer.schema for footer in self.of(self.sample)]
@@ -86,12 +89,14 @@ class Footers:
 
     def _common_schema(self, schemas: Sequence[pa.Schema]) -> pa.Schema:
         found: dict[str, list[tuple[File, pa.DataType]]] = {}
-        previous, types = None, {}
+        previous = None
+        types = {}
         for file, schema in zip(self._files.found, schemas, strict=True):
             constants = self._files.constants(file)
             shape = schema, [(name, type(value)) for name, value in constants.items()]
             if previous is None or shape[1] != previous[1] or not schema.equals(previous[0], check_metadata=True):
-                previous, types = shape, _types(schema, constants)
+                previous = shape
+                types = _types(schema, constants)
             for name, kind in types.items():
                 found.setdefault(name, []).append((file, kind))
         return pa.schema({name: _column_type(name, kinds) for name, kinds in found.items()})

@@ -52,7 +52,9 @@ class Places:
     def __init__(self, filesystem: FileSystem | None, retried: Sequence[str] = TRANSIENT_ERRORS) -> None:
         from pyarrow import fs
 
-        self._is_given, self._retried, self._resolver = filesystem is not None, tuple(retried), Resolver()
+        self._is_given = filesystem is not None
+        self._retried = tuple(retried)
+        self._resolver = Resolver()
         if filesystem is not None and not isinstance(filesystem, fs.FileSystem):
             filesystem = fs.PyFileSystem(fs.FSSpecHandler(filesystem))
         self._filesystem = fs.LocalFileSystem() if filesystem is None else filesystem
@@ -61,7 +63,8 @@ class Places:
         """Returns the store of a path or a URI, and the path there, which does not depend on the working directory."""
         if not isinstance(path, str | os.PathLike) or not os.fspath(path):
             raise ValueError(f"{path!r} is no path")
-        system, text = self._filesystem, os.fspath(path).removeprefix("local://")
+        system = self._filesystem
+        text = os.fspath(path).removeprefix("local://")
         if self._is_given or "://" not in text:
             if "://" in text and Uri.parse(text).has_settings:
                 raise ValueError(f"with a file system, give the path within it, and not a URI with a password or options: {redact(text)}")
@@ -90,7 +93,8 @@ def _with_literal_key(text: str) -> str:
     if "://" not in text:
         return text
     uri = Uri.parse(text)
-    start, end = len(f"{uri.scheme}://{uri.authority}"), len(text) - len(uri.options)
+    start = len(f"{uri.scheme}://{uri.authority}")
+    end = len(text) - len(uri.options)
     return text[:start] + text[start:end].replace("%", "%25") + text[end:]
 
 
@@ -198,7 +202,8 @@ class Partitioning:
             base = os.fspath(self.base_dir)
             base = _base_within(base, path) if "://" in base else os.path.abspath(os.path.expanduser(base))
             path = path.removeprefix(base.rstrip("/") + "/")
-        folders, names = path.split("/")[:-1], self.field_names or ()
+        folders = path.split("/")[:-1]
+        names = self.field_names or ()
         if self.style == "hive":
             texts = {unquote(name): unquote(text) for name, text in (folder.split("=") for folder in folders if folder.count("=") == 1)}
             if names and texts and not texts.keys() >= set(filter(None, names)):

@@ -139,15 +139,20 @@ class FileSink(Datasink[list[str]]):
         decoder: Decoder | None = None,
     ) -> None:
         self._store, self._folder = Places(options.get("filesystem")).resolve_target(path)
-        self._encoder, self._decoder, self._partition_by, self._schema = encoder, decoder, partition_by, schema
-        self._mode, self._create = SaveMode(options.get("mode", "append")), options.get("try_create_dir", True)
+        self._encoder = encoder
+        self._decoder = decoder
+        self._partition_by = partition_by
+        self._schema = schema
+        self._mode = SaveMode(options.get("mode", "append"))
+        self._create = options.get("try_create_dir", True)
         if self._mode in (SaveMode.CREATE, SaveMode.UPSERT):
             raise unsupported(f'mode="{self._mode}" for files')
         self._names = options.get("filename_provider")
         if self._names is not None and not isinstance(self._names, FilenameProvider):
             raise TypeError(f"filename_provider must be a FilenameProvider, not {type(self._names).__name__}")
         refuse_hooks(self._names, "get_filename_for_block", "get_filename_for_row")
-        self._rows_min, self._rows_max = options.get("min_rows_per_file", options.get("num_rows_per_file")), options.get("max_rows_per_file")
+        self._rows_min = options.get("min_rows_per_file", options.get("num_rows_per_file"))
+        self._rows_max = options.get("max_rows_per_file")
         check_count("min_rows_per_file", self._rows_min)
         check_count("max_rows_per_file", self._rows_max, self._rows_min or 1)
         self._stream_args: Mapping[str, Any] = options.get("arrow_open_stream_args") or {}
@@ -230,7 +235,8 @@ class FileSink(Datasink[list[str]]):
         if not self._partition_by:
             yield "", block
             return
-        groups, rest = Groups(block, self._partition_by), block.drop_columns(self._partition_by)
+        groups = Groups(block, self._partition_by)
+        rest = block.drop_columns(self._partition_by)
         if not rest.num_columns:
             raise ValueError("partition_cols must leave at least one column for the files")
         for keys, rows in zip(formats.to_rows(tables.table(groups.keys())), groups.each(rest), strict=True):
@@ -271,7 +277,8 @@ class FileSink(Datasink[list[str]]):
 
     def _rewrite(self, decoder: Decoder, name: str, schema: pa.Schema) -> list[Block]:
         """Replaces a file by one with another schema. A retry finds either the old file or the new one."""
-        new_name, path = self._replacement_name(name), f"{self._target}/{name}"
+        new_name = self._replacement_name(name)
+        path = f"{self._target}/{name}"
         with self._local_copy(path) as source, contextlib.ExitStack() as closer:
             try:
                 blocks = decoder(source)
@@ -324,7 +331,8 @@ class FileSink(Datasink[list[str]]):
                 self._store.make_folder(posixpath.dirname(f"{self._folder}/{name}"))
                 self._store.move(f"{self._target}/{name}", f"{self._folder}/{name}")
             self._store.delete_folder(self._target)
-        kept, depth = set(names), len(self._partition_by) + 1
+        kept = set(names)
+        depth = len(self._partition_by) + 1
 
         def is_surplus(path: str) -> bool:  # A listing may spell the folder in another way than the program does.
             return "/".join(path.split("/")[-depth:]) not in kept if self._is_own(path) else self._mode == SaveMode.OVERWRITE

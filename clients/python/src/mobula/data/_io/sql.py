@@ -58,7 +58,8 @@ def _with_one_schema(blocks: Iterator[Block], *, types_vary: bool) -> Iterator[B
 
     In most databases the first value of a column shows its type. In SQLite the types vary from value to value, so all rows are needed.
     """
-    types, held = _ColumnTypes(), 0
+    types = _ColumnTypes()
+    held = 0
     with tempfile.SpooledTemporaryFile(_HELD_IN_MEMORY_BYTES) as spool:
         for block in blocks:
             types.add(block)

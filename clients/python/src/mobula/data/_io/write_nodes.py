@@ -24,7 +24,8 @@ class OrderColumns(Producer):
     name = "OrderColumns"
 
     def __init__(self, source: Node, writer: str) -> None:
-        self.inputs, self._writer = (source,), writer
+        self.inputs = (source,)
+        self._writer = writer
 
     def work(self, run: Run) -> Iterator[Work]:
         names: list[str] = []
@@ -51,7 +52,8 @@ class Rewrite(Producer):
     name = "Rewrite"
 
     def __init__(self, work: list[Work], compute: Compute) -> None:
-        self._work, self.compute = work, compute
+        self._work = work
+        self.compute = compute
 
     def work(self, run: Run) -> list[Work]:
         return self._work
@@ -61,8 +63,11 @@ class WriteAfterFirstBlock(Node):
     """Calls a function in the program with the schema of the first block, and only then starts the tasks of a step."""
 
     def __init__(self, source: Node, start: Callable[[pa.Schema | None], object], step: Step, compute: Compute) -> None:
-        self.name, self.inputs, self.compute = step.name, (source,), compute
-        self._start, self._step = start, step
+        self.name = step.name
+        self.inputs = (source,)
+        self.compute = compute
+        self._start = start
+        self._step = step
 
     def parts(self, run: Run) -> Iterator[Part]:
         parts = (part for part in self.inputs[0].parts(run) if part.rows)

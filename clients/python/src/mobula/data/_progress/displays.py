@@ -16,7 +16,9 @@ from mobula._session.data_status import StageStatus
 
 _LOG_INTERVAL_S = 30.0
 _BAR_WIDTH = 22
-_NOTEBOOK_BAR, _UNICODE_BAR, _ASCII_BAR = "░█", " ▏▎▍▌▋▊▉█", " #"
+_NOTEBOOK_BAR = "░█"
+_UNICODE_BAR = " ▏▎▍▌▋▊▉█"
+_ASCII_BAR = " #"
 """The characters of a bar from empty to full. A browser would collapse spaces."""
 _NAME_WIDTH_MIN = 16
 
@@ -80,7 +82,8 @@ class Log:
     """A line for each stage now and then. A run that finishes before its first lines prints nothing."""
 
     def __init__(self, output: TextIO) -> None:
-        self._output, self._due = output, time.monotonic() + _LOG_INTERVAL_S
+        self._output = output
+        self._due = time.monotonic() + _LOG_INTERVAL_S
         self._printed: dict[int, tuple[int, bool]] = {}
 
     def show(self, stages: Sequence[StageStatus], is_paused: bool) -> None:
@@ -125,7 +128,8 @@ class Notebook:
 
 def _cells(stage: StageStatus) -> list[str]:
     """Returns the share, the rows, the rate and the remaining time. An unknown figure is empty, and an estimate begins with a tilde."""
-    mark, rate = "~" if stage.estimated else "", stage.rows_per_s
+    mark = "~" if stage.estimated else ""
+    rate = stage.rows_per_s
     total = "" if stage.total_rows is None or stage.done else f"/{mark}{stage.total_rows:,}"
     return [
         "" if stage.share is None else f"{mark}{int(stage.share * 100 + 1e-9)}%",

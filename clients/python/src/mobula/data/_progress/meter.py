@@ -52,7 +52,9 @@ class Intake:
     """The input of a step. A block counts as finished when the step asks for the next, unless the step counts its rows itself."""
 
     def __init__(self, blocks: Iterable[Block], tally: Tally) -> None:
-        self._blocks, self._tally, self._last_rows = iter(blocks), tally, 0
+        self._blocks = iter(blocks)
+        self._tally = tally
+        self._last_rows = 0
         self._counts_finished = self._counts_received = True
 
     def __iter__(self) -> Intake:
@@ -99,7 +101,10 @@ class Meter:
 
     def count(self) -> Count:
         """Returns how far the attempt has come."""
-        input_rows, rows, scale = 0.0, 0, 1.0  # scale is the number of input rows for each row that reaches the step
+        # scale is the number of input rows for each row that reaches the step
+        input_rows = 0.0
+        rows = 0
+        scale = 1.0
         for at, (step, tally) in enumerate(self._steps):
             if at <= self._last_slow:
                 rows = tally.finished

@@ -36,10 +36,12 @@ class Monitor:
     def __init__(self, is_shown: bool) -> None:
         self.name: str | None = None
         self.last_node: object = None
-        self._session, self._began_at = session(), time.monotonic()
+        self._session = session()
+        self._began_at = time.monotonic()
         self._trackers: list[Tracker] = []
         self._by_node: dict[object, Tracker] = {}
-        self._prefix, self._numbers = f"{os.urandom(8).hex()}/", itertools.count()
+        self._prefix = f"{os.urandom(8).hex()}/"
+        self._numbers = itertools.count()
         self._inbox = Inbox(self._session, self._prefix)
         self._status = StatusPublisher("data", self._describe, rows="operators")
         self._closed = threading.Event()
@@ -87,7 +89,10 @@ class Monitor:
             display, self._display = self._display, None
             if display is not None:
                 display.close(self._stages())
-        self._trackers, self._by_node, self.last_node = [], {}, None  # The plan holds blocks, which must not wait for the garbage collector.
+        # The plan holds blocks, which must not wait for the garbage collector.
+        self._trackers = []
+        self._by_node = {}
+        self.last_node = None
 
     def _stages(self) -> list[StageStatus]:
         begun = sorted((tracker for tracker in self._trackers.copy() if tracker.began_at), key=lambda tracker: tracker.began_at or 0)

@@ -55,14 +55,16 @@ class _Reporter:
     """The reports of one task."""
 
     def __init__(self, channel: Channel, count: Callable[[], Count]) -> None:
-        self._channel, self._count = channel, count
+        self._channel = channel
+        self._count = count
         self._due = time.monotonic() + channel.interval_s
         self._sent: Count | None = None
         self._is_closed = False
 
     def poll(self) -> None:
         if time.monotonic() >= self._due and (count := self._count()) != (self._sent or Count()):
-            self._due, self._sent = time.monotonic() + self._channel.interval_s, count
+            self._due = time.monotonic() + self._channel.interval_s
+            self._sent = count
             _write(process.session, self._channel.key, count)
             if self._is_closed:  # The task has finished during the write.
                 self.close()
@@ -117,14 +119,16 @@ class Inbox:
     """Reads the reports of one run, whose keys have a prefix."""
 
     def __init__(self, session: Session, prefix: str) -> None:
-        self._session, self._prefix = session, prefix
+        self._session = session
+        self._prefix = prefix
         self._reports: dict[str, tuple[int, Count]] = {}  # by key: the version and the count
         self._has_swept = False
 
     def read(self, running: Callable[[], Container[str]]) -> dict[str, Count]:
         """Returns the latest counts by key, and deletes those of tasks that do not run any more. Raises GetTimeout."""
         listed = self._ask(session_pb2.KeyValue.OP_LIST, self._prefix)
-        keys, reports = running(), {}
+        keys = running()
+        reports = {}
         for entry in listed:
             if entry.key not in keys:
                 _write(self._session, entry.key, None)

@@ -70,23 +70,28 @@ class Tracker:
     """The progress of one stage, whose share is that of its input rows. The stage updates it, and any thread may read it."""
 
     def __init__(self, stats: StageStats, steps: Sequence[Step], forecast: Forecast) -> None:
-        self._stats, self._forecast = stats, forecast
+        self._stats = stats
+        self._forecast = forecast
         self._keeps_rows = all(step.keeps_rows or step.summarizes or step.rows_max is not None for step in steps)
         self._limit = min((step.rows_max for step in steps if step.rows_max is not None), default=None)
         self._lock = threading.RLock()  # guards the rest; a finalizer may close the stage on a thread that reads it
         self._tasks: dict[str, _Task] = {}  # those that run, by the keys of their reports
-        self._ended, self._ended_share = Count(), 0.0
+        self._ended = Count()
+        self._ended_share = 0.0
         self._planned_rows: int | None = None
-        self._task_share, self._unstarted = 0.0, math.inf
+        self._task_share = 0.0
+        self._unstarted = math.inf
         self._has_all_tasks = False
         self.began_at: float | None = None
         self._stopped_at: float | None = None
         self._active_at = 0.0
-        self._row_pace, self._share_pace = Pace(), Pace()
+        self._row_pace = Pace()
+        self._share_pace = Pace()
 
     def plan(self, work: Sequence[Sequence[Work]]) -> None:
         """Takes note of the work of all tasks, if it is known at the start."""
-        self._planned_rows, self._task_share = _rows([each for some in work for each in some]), 1 / max(1, len(work))
+        self._planned_rows = _rows([each for some in work for each in some])
+        self._task_share = 1 / max(1, len(work))
         self._unstarted = len(work)
 
     def task_started(self, key: str, work: Sequence[Work]) -> None:
@@ -142,18 +147,24 @@ class Tracker:
 
     def skipped_output(self) -> int:
         """Returns about how many rows the stage has given in earlier runs."""
-        skipped, ended = self._forecast.skipped(), self._ended
+        skipped = self._forecast.skipped()
+        ended = self._ended
         return skipped if self._keeps_rows else round(skipped * ended.rows / max(1, ended.input_rows))
 
     def status(self) -> StageStatus:
         """Returns the figures of a stage that has begun."""
-        expected, skipped, skipped_output = self._forecast.total(), self._forecast.skipped(), self.skipped_output()
+        expected = self._forecast.total()
+        skipped = self._forecast.skipped()
+        skipped_output = self.skipped_output()
         with self._lock:
-            count, total = _sum([self._ended, *(task.count() for task in self._tasks.values())]), self._input(expected)
-            output, ended_share = self._output(total), self._ended_share
+            count = _sum([self._ended, *(task.count() for task in self._tasks.values())])
+            total = self._input(expected)
+            output = self._output(total)
+            ended_share = self._ended_share
             done = self._is_done() or (self._limit is not None and self._stopped_at is not None and count.rows >= self._limit)
         now = self._active_at if self._is_done() else self._stopped_at or time.monotonic()
-        elapsed_s, stats = max(1e-6, now - (self.began_at or now)), self._stats
+        elapsed_s = max(1e-6, now - (self.began_at or now))
+        stats = self._stats
         status = StageStatus(stats.name, count.rows, stats.output_bytes, stats.blocks, len(self.running()), count.rows / elapsed_s or None)
         if done:
             return status._replace(total_rows=count.rows, share=1.0, done=True)

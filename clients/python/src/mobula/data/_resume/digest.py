@@ -160,7 +160,8 @@ class Hasher:
         if type(value) in (np.ndarray, np.memmap) and not value.dtype.hasobject and not value.dtype.names:
             return [self._of((value.dtype.str, *value.shape)), np.ascontiguousarray(value).reshape(-1).view(np.uint8)]
         if isinstance(value, pa.Array | pa.ChunkedArray | pa.Table):
-            block, sink = value if isinstance(value, pa.Table) else tables.table({"": value}), pa.BufferOutputStream()
+            block = value if isinstance(value, pa.Table) else tables.table({"": value})
+            sink = pa.BufferOutputStream()
             with pa.ipc.new_stream(sink, block.schema) as writer:
                 writer.write_table(tables.detached(block))
             return [sink.getvalue()]
@@ -198,7 +199,8 @@ class Hasher:
         return () if _is_state_of_a_process(value) else _reduced(value, self._drops_volatile)
 
     def _function(self, function: types.FunctionType) -> Iterable[object]:
-        code, name = function.__code__, function.__code__.co_qualname
+        code = function.__code__
+        name = function.__code__.co_qualname
         module = function.__globals__.get("__name__")
         cells = zip(code.co_freevars, function.__closure__ or (), strict=True)
         variables = {variable: value for variable, cell in cells for value in _contents(cell)}
@@ -273,7 +275,8 @@ def _attributes_of_modules(variables: dict[str, object], names: Sequence[str]) -
 
 
 def _tensor(tensor: Any) -> Iterable[object]:
-    torch, described = sys.modules["torch"], (str(tensor.dtype), *tensor.shape)
+    torch = sys.modules["torch"]
+    described = (str(tensor.dtype), *tensor.shape)
     if tensor.is_meta:
         return described
     tensor = (tensor.dequantize() if tensor.is_quantized else tensor).detach().cpu()

@@ -13,7 +13,8 @@ from mobula.data.checkpoint import InvalidCheckpointingConfig
 
 _HASH_BYTES = 16
 _HASHED_AT_ONCE = 1 << 16
-_HASH_TYPE, _INTEGER_TYPE = f"S{_HASH_BYTES}", "<i8"
+_HASH_TYPE = f"S{_HASH_BYTES}"
+_INTEGER_TYPE = "<i8"
 
 
 def keys_of(name: str, block: Block) -> Array:
@@ -100,5 +101,6 @@ class KeySet:
             begins_alike = self._words[0][at] == words[0][rows]
             found[rows] = is_equal = begins_alike & (self._words[-1][at] == words[-1][rows])
             goes_on = begins_alike & ~is_equal & (at + 1 < len(self))
-            rows, at = rows[goes_on], at[goes_on] + 1
+            rows = rows[goes_on]
+            at = at[goes_on] + 1
         return found

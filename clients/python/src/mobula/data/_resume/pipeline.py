@@ -17,7 +17,8 @@ from mobula.data._resume.portions import Portion
 
 _LOST_SHARE = 1 / 30
 """The part of all rows that is in progress, and that a crash can lose. A smaller share costs more tasks and files."""
-_FIRST_ROWS, _GROWTH = 8, 4
+_FIRST_ROWS = 8
+_GROWTH = 4
 """A function may turn a URL into a video. So if its output is stored, portions start small, and grow while their output fits a block."""
 
 
@@ -62,7 +63,8 @@ class Pipeline:
     """
 
     def __init__(self, run: Run, nodes: Sequence[Map], rows: int, written: int, file_rows_min: int, choices: dict[str, str]) -> None:
-        self._run, self._rows = run, rows
+        self._run = run
+        self._rows = rows
         forecasts = [Forecast(nodes[0], partial(Total, rows), lambda: written)]
         forecasts += [Forecast(node, partial(node.inputs[0].total, run), partial(_skipped_output, run, node.inputs[0])) for node in nodes[1:]]
         # Later stages get their actors first, as in other runs.
@@ -81,7 +83,8 @@ class Pipeline:
 
     def run(self, portions: Iterator[Portion], commit: Callable[[list[Portion]], None]) -> None:
         """Runs all portions, and commits those that have left the last stage or have no rows left."""
-        active, is_read = list(self._operators), False
+        active = list(self._operators)
+        is_read = False
         done: list[Portion] = []
         try:
             while active:
@@ -121,7 +124,8 @@ class Pipeline:
 
     def _start_tasks(self, active: Sequence[_Operator]) -> _Operator | None:
         """Starts the tasks that have room. Returns the last operator that lacks only a free worker."""
-        blocked, is_wanted = None, True
+        blocked = None
+        is_wanted = True
         for operator in reversed(active):
             while is_wanted and operator.waiting:
                 if not operator.stage.workers.has_room():

@@ -121,7 +121,9 @@ def unwritten(run: Run, read: Read, id_column: str, written: KeySet, rows: int) 
     """
     written_rows = len(written)
     forecast = Forecast(total=partial(Total, rows), copies=2)
-    parts, first_row, found = _read(run, read.name, read, partial(_keys_and_rows, id_column), forecast), 0, 0
+    parts = _read(run, read.name, read, partial(_keys_and_rows, id_column), forecast)
+    first_row = 0
+    found = 0
     for key_part, part in zip(parts, parts, strict=True):
         keys = ids.from_block(key_part.load())
         is_written = written.contains(keys)
@@ -142,14 +144,17 @@ def cut(ranges: Iterable[tuple[int, Array, Part]], rows_wanted: Callable[[Part],
     A portion stops before written rows, so that the files keep the order of the input. If the input was reordered, that would give tiny
     files, so it is done at most ``gaps_max`` times.
     """
-    portion, rows = Portion(0), 0
+    portion = Portion(0)
+    rows = 0
     for first_row, keys, part in ranges:
         if rows and gaps_max and first_row != portion.first_row + rows:
             yield portion
-            rows, gaps_max = 0, gaps_max - 1
+            rows = 0
+            gaps_max = gaps_max - 1
         start = 0
         while start < part.rows:
-            portion, wanted = portion if rows else Portion(first_row + start), rows_wanted(part)
+            portion = portion if rows else Portion(first_row + start)
+            wanted = rows_wanted(part)
             if (stop := min(part.rows, start + wanted - rows)) > start:
                 portion.keys.append(keys[start:stop])
                 portion.parts.append(part.slice(start, stop))

@@ -133,7 +133,8 @@ class ResumableSink(FileSink):
     def publish(self, final_names: Mapping[str, str], sizes: Mapping[str, int]) -> None:
         """Gives the files their final names. Then it deletes the other files of this write, and those that the mode overwrites."""
         for name, final_name in final_names.items():
-            source, path = f"{self._target}/{name}", f"{self._folder}/{final_name}"
+            source = f"{self._target}/{name}"
+            path = f"{self._folder}/{final_name}"
             if source != path and self._store.info(source).is_file:
                 if self._is_local:
                     self._store.make_folder(posixpath.dirname(path))

@@ -32,7 +32,8 @@ class Folder:
     """A folder of such files."""
 
     def __init__(self, store: Store, path: str) -> None:
-        self._store, self.path = store, path
+        self._store = store
+        self.path = path
 
     def child(self, name: str) -> Folder:
         """Returns a folder in this folder, which need not exist."""
@@ -72,7 +73,8 @@ class Folder:
 
     def write(self, name: str, value: object, data: bytes = b"") -> None:
         """Creates or replaces a file."""
-        body, path = json.dumps(value).encode() + b"\n" + data, f"{self.path}/{name}"
+        body = json.dumps(value).encode() + b"\n" + data
+        path = f"{self.path}/{name}"
         whole.write(self._store, path, b"%s %d\n%s\n%s" % (_FORMAT_NAME, FORMAT_VERSION, hashlib.sha256(body).hexdigest().encode(), body))
 
     def delete(self, last: str) -> None:

@@ -95,7 +95,8 @@ class Checkpoint:
         self.tasks: list[Written] = []
         self.portions = 0
         self.choices: dict[str, str] = {}
-        self._root, self._folder = root, root.child(f"write-{_hashed(destination)}")
+        self._root = root
+        self._folder = root.child(f"write-{_hashed(destination)}")
         self._token = os.urandom(16).hex()
         self._records = 0
 

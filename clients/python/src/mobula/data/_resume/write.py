@@ -86,7 +86,10 @@ class CheckpointedWrite:
         if context.max_errored_blocks:
             raise _cannot_resume("max_errored_blocks")
         sink.set_retried_errors(context.retried_io_errors)
-        self._id_column, self._sink, self._compute, self._running = config.id_column, ResumableSink(sink), compute, running
+        self._id_column = config.id_column
+        self._sink = ResumableSink(sink)
+        self._compute = compute
+        self._running = running
         step = Step(f"Write{sink.get_name()}", self._sink.write_portion, sink.min_rows_per_write or 0, light=type(sink) is FileSink, summarizes=True)
         self._read, reader, self._stages = _split(then(plan, [step], compute))
 
@@ -102,13 +105,15 @@ class CheckpointedWrite:
         self._fingerprint_by = cache(partial(Fingerprint.of, destination, fixed, reader, steps, self._sink.definition()))
         self._fingerprint = self._fingerprint_by(RULES)
         root = Folder(store, path)
-        self._checkpoint, self._marker = Checkpoint(root, destination), CompletionMarker(root, destination)
+        self._checkpoint = Checkpoint(root, destination)
+        self._marker = CompletionMarker(root, destination)
         self._earlier = _earlier_writes.setdefault((self._path, destination), {}) if self._marker.position is None else {}
         self._position = self._marker.position or len(self._earlier)
 
     def run(self) -> None:
         """Does what earlier runs have left to do."""
-        stored, completed = self._checkpoint.manifest(), self._marker.completed
+        stored = self._checkpoint.manifest()
+        completed = self._marker.completed
         if completed is not None:
             self._check_unchanged(completed)
             others = [*self._marker.later, *([stored] if stored is not None and stored.write_id != completed.write_id else [])]
@@ -127,7 +132,8 @@ class CheckpointedWrite:
             self._continue(stored, replace(stored, fingerprint=self._fingerprint, version=self._config.checkpoint_version))
         elif self._sink.may_begin():
             self._check_destination()
-            version, number = self._config.checkpoint_version, _completed_writes[self._path]
+            version = self._config.checkpoint_version
+            number = _completed_writes[self._path]
             self._continue(None, Manifest(new_write_id(), self._fingerprint, version, number, position=self._position))
         _completed_writes[self._path] += 1
 
@@ -135,7 +141,9 @@ class CheckpointedWrite:
         """Raises an error if the checkpoint belongs to another write to this destination. No version accepts that."""
         if stored.write_id in self._earlier:
             return
-        position, now, saved = self._position, _summary(self._fingerprint), _summary(stored.fingerprint)
+        position = self._position
+        now = _summary(self._fingerprint)
+        saved = _summary(stored.fingerprint)
         comparable = _summary(self._fingerprint_by(stored.fingerprint.rules))  # It differs from `now` only under earlier rules.
         saved = (now[0] if saved[0] == comparable[0] else saved[0], now[1] if saved[1] == comparable[1] else saved[1])
         if position == stored.position and now != saved:  # The program may have started again within this process.
@@ -147,8 +155,10 @@ class CheckpointedWrite:
             raise self._mismatch([change], f"{_START_AGAIN}. {advice}")
 
     def _check_unchanged(self, stored: Manifest) -> None:
-        now, earlier = self._fingerprint_by(stored.fingerprint.rules), stored.fingerprint
-        final, acceptable = now.fixed_changes(earlier), now.program_changes(earlier)
+        now = self._fingerprint_by(stored.fingerprint.rules)
+        earlier = stored.fingerprint
+        final = now.fixed_changes(earlier)
+        acceptable = now.program_changes(earlier)
         (acceptable if stored.phase == Phase.WRITING else final).extend(now.input_changes(earlier))
         if final:
             raise self._mismatch(final, _START_AGAIN if stored.phase == Phase.WRITING else f"All its rows are written. {_START_AGAIN}")
@@ -162,7 +172,8 @@ class CheckpointedWrite:
     def _check_destination(self) -> None:
         """Raises an error if this write has begun with another destination. Other writes may share the checkpoint's path."""
         for other in self._checkpoint.all_manifests():
-            now, earlier = self._fingerprint_by(other.fingerprint.rules), other.fingerprint
+            now = self._fingerprint_by(other.fingerprint.rules)
+            earlier = other.fingerprint
             is_same = (other.number, earlier.plan, earlier.inputs) == (_completed_writes[self._path], now.plan, now.inputs)
             # The count of a worker depends on the tasks that it has happened to run.
             if is_same and process.worker is None and other.phase not in (Phase.COMPLETE, Phase.DELETING):
@@ -225,7 +236,8 @@ class CheckpointedWrite:
 
     def _convert(self, manifest: Manifest) -> None:
         """Gives all files one schema, and chooses their final names."""
-        tasks, names = sorted(self._checkpoint.tasks, key=lambda task: task.first_row), dict.fromkeys(self._committed_files())
+        tasks = sorted(self._checkpoint.tasks, key=lambda task: task.first_row)
+        names = dict.fromkeys(self._committed_files())
         if work := self._sink.conversions(tasks):
             self._sink.verify(names)
             manifest.phase = Phase.CONVERTING

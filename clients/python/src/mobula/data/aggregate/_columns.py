@@ -50,7 +50,8 @@ class _OnColumn(Aggregation):
         if not isinstance(on, str) and (on is not None or not isinstance(self, Count)):
             raise ValueError(f"{type(self).__name__} needs the name of a column, not {on!r}")
         self.name = alias_name or f"{self._LABEL}({on or ''})"
-        self._on, self._ignore_nulls = on, ignore_nulls
+        self._on = on
+        self._ignore_nulls = ignore_nulls
         refuse_hooks(self, "aggregate_block", "combine", "finalize")
 
     def get_target_column(self) -> str | None:
@@ -148,7 +149,8 @@ class Sum(_OnColumn):
         """Returns ``low`` and ``high``, such that each sum is ``low + high * 2**32``. Arrow's own sum of integers wraps around."""
         if pa.types.is_integer(values.type) and max(abs(end or 0) for end in pc.min_max(values).as_py().values()) * len(values) >= 2**63:
             values = values.cast(pa.int64()) if values.type.bit_width < 64 else values
-            low, high = pc.bit_wise_and(values, pa.scalar(2**32 - 1, values.type)), pc.shift_right(values, pa.scalar(32, values.type))
+            low = pc.bit_wise_and(values, pa.scalar(2**32 - 1, values.type))
+            high = pc.shift_right(values, pa.scalar(32, values.type))
             return [self._reduce(groups, low, "sum"), groups.reduce(high.cast(pa.int64()).fill_null(0), "sum")]
         return [self._reduce(groups, values, "sum"), columns.to_arrow(np.zeros(groups.count, np.int8))]  # narrow, because states are stored
 
@@ -171,7 +173,8 @@ class Sum(_OnColumn):
 class AbsMax(_Associative):
     """The greatest absolute value."""
 
-    _LABEL, _FUNCTION = "abs_max", "max"
+    _LABEL = "abs_max"
+    _FUNCTION = "max"
 
     def states(self, groups: Groups, block: Block) -> list[Column]:
         values = self._numbers(block)
@@ -335,7 +338,8 @@ class ApproximateQuantile(_OnColumn):
             raise ValueError(f"quantiles must be between 0 and 1, not {quantiles}")
         check_count("quantile_precision", quantile_precision, 2)
         super().__init__(on, True, alias_name)
-        self._quantiles, self._precision = list(quantiles), quantile_precision
+        self._quantiles = list(quantiles)
+        self._precision = quantile_precision
 
     def states(self, groups: Groups, block: Block) -> list[Column]:
         return [columns.pickled([self._sample(columns.to_numpy(each.drop_null())) for each in groups.each(_floats(self._numbers(block)))])]

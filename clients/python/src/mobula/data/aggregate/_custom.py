@@ -39,7 +39,10 @@ class AggregateFn(Aggregation, Generic[State]):
             self._accumulate = accumulate_block
         else:
             raise ValueError("an AggregateFn needs either accumulate_row or accumulate_block")
-        self.name, self._init, self._merge, self._finalize = name, init, merge, finalize
+        self.name = name
+        self._init = init
+        self._merge = merge
+        self._finalize = finalize
 
     def states(self, groups: Groups, block: Block) -> list[Column]:
         values = [columns.to_list(key) for key in groups.keys().values()] or [[None]]
@@ -65,7 +68,10 @@ class AggregateFnV2(Aggregation, Generic[State, Result]):
     """The base class of custom aggregations. A subclass defines `aggregate_block` and `combine`, and `finalize` if the state is not the result."""
 
     def __init__(self, name: str, zero_factory: Callable[[], State], *, on: str | None, ignore_nulls: bool) -> None:
-        self.name, self._zero_factory, self._target_col_name, self._ignore_nulls = name, zero_factory, on, ignore_nulls
+        self.name = name
+        self._zero_factory = zero_factory
+        self._target_col_name = on
+        self._ignore_nulls = ignore_nulls
 
     def get_target_column(self) -> str | None:
         """Returns ``on``."""

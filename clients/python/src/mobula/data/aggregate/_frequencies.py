@@ -55,7 +55,9 @@ class _MostFrequent(AggregateFnV2[Counter[object], list[object]]):
     def __init__(self, name: str, on: str, k: int, ignore_nulls: bool, encode_lists: bool) -> None:
         check_count("k", k)
         super().__init__(name, Counter, on=on, ignore_nulls=ignore_nulls)
-        self._on, self._k, self._encode_lists = on, k, encode_lists
+        self._on = on
+        self._k = k
+        self._encode_lists = encode_lists
 
     def inputs(self) -> list[str]:
         return [self._on]

@@ -34,7 +34,8 @@ class _Encoder(ByColumn):
 
     def _codes(self, block: Block, name: str) -> Column:
         """Returns the number of each value, or a list of them for a list. One that is missing or unknown is null."""
-        values, numbers = present(block, name), self._numbers(name)
+        values = present(block, name)
+        numbers = self._numbers(name)
         if is_list(values):
             return pa.array([None if row is None else [numbers.get(item) for item in row] for row in arrays.to_list(values)], pa.list_(pa.int64()))
         if values.null_count == len(values):
@@ -56,13 +57,15 @@ class LabelEncoder(OrdinalEncoder):
     """An `OrdinalEncoder` for one column, with an inverse transformation."""
 
     def __init__(self, label_column: str, *, output_column: str | None = None) -> None:
-        self.label_column, self.output_column = label_column, output_column or label_column
+        self.label_column = label_column
+        self.output_column = output_column or label_column
         super().__init__([label_column], output_columns=[self.output_column])
 
     def inverse_transform(self, ds: Dataset) -> Dataset:
         """Returns a dataset in which the indices are replaced by their labels."""
         self._check_fitted()
-        labels, numbers = pa.array(list(self._numbers(self.label_column))), self.output_column
+        labels = pa.array(list(self._numbers(self.label_column)))
+        numbers = self.output_column
         return ds.add_column(self.label_column, lambda block: labels.take(present(block, numbers).cast("int64")), batch_format="pyarrow")
 
 
@@ -81,7 +84,8 @@ class MultiHotEncoder(_Encoder):
     """Replaces each list of categories by a list that counts each category."""
 
     def _values(self, block: Block, name: str) -> Column:
-        codes, rows = self._codes(block, name), np.arange(len(block))
+        codes = self._codes(block, name)
+        rows = np.arange(len(block))
         if is_list(codes):
             codes, rows = codes.flatten(), arrays.to_numpy(pc.list_parent_indices(codes))
         return _counted(len(block), len(self._numbers(name)), rows, codes, "int64")

@@ -36,7 +36,9 @@ class SimpleImputer(ByColumn):
         if strategy not in ("mean", "most_frequent", "constant") or (strategy == "constant") != (fill_value is not None):
             raise ValueError('strategy must be "mean", "most_frequent", or "constant" with a fill_value')
         super().__init__(columns, output_columns)
-        self.strategy, self.fill_value, self._is_fittable = strategy, fill_value, strategy != "constant"
+        self.strategy = strategy
+        self.fill_value = fill_value
+        self._is_fittable = strategy != "constant"
 
     def _fit(self, ds: Dataset) -> None:
         if self.strategy == "mean":
@@ -82,7 +84,8 @@ class TorchVisionPreprocessor(ByColumn):
 
     def __init__(self, columns: Sequence[str], transform: Callable[..., object], output_columns: Sequence[str] | None = None, batched: bool = False):
         super().__init__(columns, output_columns)
-        self._function, self.batched = transform, batched
+        self._function = transform
+        self.batched = batched
 
     @property
     def torchvision_transform(self) -> Callable[..., object]:
@@ -115,8 +118,11 @@ class Concatenator(Preprocessor):
         raise_if_missing: bool = False,
         flatten: bool = False,
     ) -> None:
-        self.columns, self.output_column_name = column_names("columns", columns), output_column_name
-        self.dtype, self.raise_if_missing, self.flatten = dtype, raise_if_missing, flatten
+        self.columns = column_names("columns", columns)
+        self.output_column_name = output_column_name
+        self.dtype = dtype
+        self.raise_if_missing = raise_if_missing
+        self.flatten = flatten
 
     def get_output_columns(self) -> list[str]:
         return [self.output_column_name]

@@ -123,7 +123,8 @@ class PowerTransformer(ByColumn):
         if method not in ("yeo-johnson", "box-cox"):
             raise ValueError(f'method must be "yeo-johnson" or "box-cox", not {method!r}')
         super().__init__(columns, output_columns)
-        self.power, self.method = power, method
+        self.power = power
+        self.method = method
 
     def _values(self, block: Block, name: str) -> Array:
         values = floats(block, name)
@@ -157,7 +158,11 @@ class _Discretizer(ByColumn, Generic[Bins]):
     ) -> None:
         super().__init__(columns, output_columns)
         tables.check_columns(self.columns, dtypes or ())
-        self.bins, self.right, self.include_lowest, self.duplicates, self.dtypes = bins, right, include_lowest, duplicates, dtypes
+        self.bins = bins
+        self.right = right
+        self.include_lowest = include_lowest
+        self.duplicates = duplicates
+        self.dtypes = dtypes
 
     def _cut(self, block: Block, name: str, edges: Sequence[float]) -> object:
         options = {"right": self.right, "include_lowest": self.include_lowest, "duplicates": self.duplicates}

@@ -50,7 +50,8 @@ class CountVectorizer(_Vectorizer):
     ) -> None:
         check_count("max_features", max_features)
         super().__init__(columns, output_columns)
-        self.tokenization_fn, self.max_features = tokenization_fn, max_features
+        self.tokenization_fn = tokenization_fn
+        self.max_features = max_features
 
     def _fit(self, ds: Dataset) -> None:
         found = value_counts(Tokenizer(self.columns, self.tokenization_fn).transform(ds), self.columns)
@@ -76,7 +77,8 @@ class HashingVectorizer(_Vectorizer):
     ) -> None:
         check_count("num_features", num_features)
         super().__init__(columns, output_columns)
-        self.tokenization_fn, self.num_features = tokenization_fn, num_features
+        self.tokenization_fn = tokenization_fn
+        self.num_features = num_features
 
     def _values(self, block: Block, name: str) -> Column:
         return self._counts(block, name, self.num_features, lambda token: _bucket(token, self.num_features))
@@ -89,7 +91,9 @@ class FeatureHasher(Preprocessor):
 
     def __init__(self, columns: Sequence[str], num_features: int, output_column: str) -> None:
         check_count("num_features", num_features)
-        self.columns, self.num_features, self.output_column = column_names("columns", columns), num_features, output_column
+        self.columns = column_names("columns", columns)
+        self.num_features = num_features
+        self.output_column = output_column
 
     def get_output_columns(self) -> list[str]:
         return [self.output_column]

@@ -75,7 +75,8 @@ def name_other_tasks(module: Any) -> None:
 
 def name_shuffle_tasks(module: Any) -> None:
     """Names the two tasks of Ray's newer shuffle."""
-    module._shuffle_map_task._function_name, module._shuffle_reduce_task._function_name = "Shuffle: map", "Shuffle: reduce"
+    module._shuffle_map_task._function_name = "Shuffle: map"
+    module._shuffle_reduce_task._function_name = "Shuffle: reduce"
 
 
 class _WrittenRows:
@@ -101,7 +102,8 @@ class _Operator:
     """Reads the figures of one of Ray's operators, whose totals are estimates from its finished tasks."""
 
     def __init__(self, operator: Any) -> None:
-        self._operator, self._pace = operator, data_status.Pace()
+        self._operator = operator
+        self._pace = data_status.Pace()
         self._written = _WrittenRows(operator.metrics) if operator.name.rpartition("->")[2] == "Write" else None
         self._began_at: float | None = None
         self._done_at: float | None = None
@@ -114,10 +116,14 @@ class _Operator:
             self._done_at = time.monotonic()
 
     def status(self, is_running: bool) -> StageStatus:
-        operator, metrics, now = self._operator, self._operator.metrics, self._done_at or time.monotonic()
+        operator = self._operator
+        metrics = self._operator.metrics
+        now = self._done_at or time.monotonic()
         given = max(metrics.rows_task_outputs_generated, metrics.row_outputs_taken)
-        rows, elapsed_s = self._written.count() if self._written else given, now - (self._began_at or now)
-        running, rate = operator.num_active_tasks() if is_running else 0, rows / elapsed_s if rows and elapsed_s > 0.001 else None
+        rows = self._written.count() if self._written else given
+        elapsed_s = now - (self._began_at or now)
+        running = operator.num_active_tasks() if is_running else 0
+        rate = rows / elapsed_s if rows and elapsed_s > 0.001 else None
         status = StageStatus(operator.name, rows, metrics.bytes_outputs_taken, metrics.block_outputs_taken, running, rate)
         if self._done_at is not None:
             return status._replace(total_rows=rows, share=1.0, done=True)
@@ -133,7 +139,8 @@ class _Callback:
 
     def __init__(self) -> None:
         self._operators: list[_Operator] = []
-        self._began_at, self._is_running = time.monotonic(), True
+        self._began_at = time.monotonic()
+        self._is_running = True
         self._status = StatusPublisher("data", self._describe, rows="operators")
 
     def before_execution_starts(self, executor: Any) -> None:

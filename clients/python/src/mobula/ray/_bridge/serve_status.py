@@ -27,7 +27,8 @@ class _ReplicaReporter:
     """Sends a replica's counts and its latest exception to the controller, once a second while it has requests."""
 
     def __init__(self, key: str) -> None:
-        self._key, self._id = key, os.urandom(8).hex()
+        self._key = key
+        self._id = os.urandom(8).hex()
         self._meter = traffic.Meter()
         self._unsent = False
         self._error: tuple[Exception, TracebackType | None] | None = None
@@ -89,7 +90,8 @@ def _cause_first(message: str) -> str:
 def publish_from_controller(module: Any) -> None:
     """Makes the controller accept the reports of replicas, and publish its state."""
     cls = module.ServeController
-    step, history = cls.run_control_loop_step, traffic.History(time.time())
+    step = cls.run_control_loop_step
+    history = traffic.History(time.time())
 
     @functools.cache
     def publisher(controller: object) -> StatusPublisher:
@@ -105,7 +107,8 @@ def publish_from_controller(module: Any) -> None:
         if error is not None:
             history.errors[key] = error
 
-    cls.run_control_loop_step, cls.note_traffic = publishing, note_traffic
+    cls.run_control_loop_step = publishing
+    cls.note_traffic = note_traffic
 
 
 def name_replicas(module: Any) -> None:

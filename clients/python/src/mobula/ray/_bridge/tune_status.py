@@ -32,7 +32,8 @@ class _StatusCallback:
     """The methods of a callback that publishes the experiment."""
 
     def __init__(self, metric: str | None, mode: str | None) -> None:
-        self._metric, self._mode = metric, mode
+        self._metric = metric
+        self._mode = mode
         self._automatic = {*importlib.import_module("ray.tune.result").AUTO_RESULT_KEYS, "config", "done", "should_checkpoint"}
         self._total: object = None
         self._trials: list[Any] = []

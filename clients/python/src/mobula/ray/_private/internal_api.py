@@ -53,7 +53,8 @@ def memory_summary(
 
 
 def _tables(group_by: str, sort_by: str, units: str, most: int | None) -> str:
-    (group_name, group_of), (order_name, order) = _GROUPS[group_by], _ORDERS[sort_by]
+    (group_name, group_of) = _GROUPS[group_by]
+    (order_name, order) = _ORDERS[sort_by]
     addresses = Addresses()
     groups: dict[str, list[tuple[Any, Any]]] = {}
     for o in Listing(None, None, LIMIT_MAX, 30).ask("ListObjects", "objects"):

@@ -8,7 +8,9 @@ from mobula.rl._registry import ALGORITHMS
 if TYPE_CHECKING:
     from mobula.rl import *  # noqa: F403
 
-_RL, _TORCH, _TYPES = "mobula.rl", "mobula.rl.torch", "mobula.rl._types"
+_RL = "mobula.rl"
+_TORCH = "mobula.rl.torch"
+_TYPES = "mobula.rl._types"
 _SMALL, _KEYS, _DEFAULTS = (f"{__name__}.{module}" for module in ("_small", "_keys", "_defaults"))
 
 

@@ -12,7 +12,8 @@ from mobula.rl._types import Array
 
 F = TypeVar("F", bound=Callable[..., object])
 
-FLOAT_MIN, FLOAT_MAX = -3.4e38, 3.4e38
+FLOAT_MIN = -3.4e38
+FLOAT_MAX = 3.4e38
 
 
 class Columns:

@@ -45,10 +45,13 @@ class Loss(NamedTuple):
     def gradient(self, policy: Policy, steps: Steps) -> tuple[Array, dict[str, float]]:
         """Returns the gradient of the loss, which is a sum over the steps, and its parts."""
         outputs, values = policy.forward(steps.observations)
-        log_prob, entropies = policy.distribution.log_prob(outputs, steps.actions), policy.distribution.entropy(outputs)
+        log_prob = policy.distribution.log_prob(outputs, steps.actions)
+        entropies = policy.distribution.entropy(outputs)
         error = values - steps.targets
         by_outputs = -steps.advantages[:, None] * log_prob.gradient - self.entropy_coeff * entropies.gradient
-        policy_loss, vf_loss, entropy = float(-steps.advantages @ log_prob.value), float(error @ error) / 2, float(entropies.value.sum())
+        policy_loss = float(-steps.advantages @ log_prob.value)
+        vf_loss = float(error @ error) / 2
+        entropy = float(entropies.value.sum())
         return policy.backward(by_outputs, self.vf_loss_coeff * error), {
             "total_loss": policy_loss + self.vf_loss_coeff * vf_loss - self.entropy_coeff * entropy,
             "policy_loss": policy_loss,

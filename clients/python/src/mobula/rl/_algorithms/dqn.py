@@ -119,7 +119,8 @@ class DQNLearner(Learner[DQNConfig]):
 
     def learn(self, trajectories: list[Trajectory], played: int, sampled: int) -> None:
         """Stores the trajectories of ``played`` new steps, and runs the updates that are due. ``sampled`` is the total number of steps."""
-        config, policy = self.config, self.policy
+        config = self.config
+        policy = self.policy
         for trajectory in trajectories:
             transitions = Transitions.of(trajectory, config.gamma, config.n_step)
             self.replay.add(transitions)
@@ -141,9 +142,11 @@ class DQNLearner(Learner[DQNConfig]):
             self._move_target(config.tau)
 
     def _move_target(self, tau: float) -> None:
-        target, online = self.target.network, self.policy.network
+        target = self.target.network
+        online = self.policy.network
         target.weights[:] += tau * (online.weights - target.weights)
-        old, buffers = target.get_buffers(), online.get_buffers()
+        old = target.get_buffers()
+        buffers = online.get_buffers()
         for name, new in buffers.items():
             if tau < 1 and new.dtype.kind == "f" and name in old and old[name].shape == new.shape:
                 buffers[name] = (1 - tau) * old[name] + tau * new
@@ -161,7 +164,8 @@ class DQNLearner(Learner[DQNConfig]):
             slopes = errors.clip(-1, 1)
             losses = slopes * (errors - slopes / 2)
         else:
-            slopes, losses = 2 * errors, errors**2
+            slopes = 2 * errors
+            losses = errors**2
         by_worth = np.zeros_like(worth)
         by_worth[rows, batch.actions] = weights * slopes / len(rows)
         loss, mean_q, mean_error = np.mean([weights * losses, chosen, np.abs(errors)], axis=1).tolist()
@@ -225,7 +229,8 @@ class DQN(Algorithm):
     def training_step(self) -> None:
         """Samples a few steps, and trains on transitions from the replay buffer."""
         config: DQNConfig = self.config
-        length, before = config.rollout_fragment_length, self._aggregator.steps
+        length = config.rollout_fragment_length
+        before = self._aggregator.steps
         trajectories = self._sample(config.n_step if length == "auto" else length, overlap=config.n_step - 1)
         for name, learner in self._learners.items():
             learner.learn(

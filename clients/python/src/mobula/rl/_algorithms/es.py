@@ -113,9 +113,13 @@ class _Rollouts:
 
 def _try_changes(table: _Table, stdev: float, runner: EnvRunner, share: tuple[Array, Array]) -> _Rollouts:
     """Evaluates the perturbations at the offsets, which also seed their episodes. It evaluates the unperturbed weights with the other seeds."""
-    (policy,), (offsets, seeds) = runner.policies.values(), share
-    noise, weights, rollouts = table.read(runner), policy.network.weights, _Rollouts()
-    center, rng = weights.copy(), policy.rng
+    (policy,) = runner.policies.values()
+    (offsets, seeds) = share
+    noise = table.read(runner)
+    weights = policy.network.weights
+    rollouts = _Rollouts()
+    center = weights.copy()
+    rng = policy.rng
     try:
         for seed in seeds:
             rollouts.play(runner, policy, seed, reported=True)
@@ -128,7 +132,8 @@ def _try_changes(table: _Table, stdev: float, runner: EnvRunner, share: tuple[Ar
             weights[:] = center - change
             rollouts.returns.append((added, rollouts.play(runner, policy, offset, reported=False)))
     finally:
-        weights[:], policy.rng = center, rng
+        weights[:] = center
+        policy.rng = rng
     return rollouts
 
 
@@ -186,7 +191,8 @@ class ES(Algorithm):
     def training_step(self) -> None:
         """Evaluates a batch of perturbations, and updates the weights once."""
         (learner,) = self._learners.values()
-        config, weights = learner.config, learner.policy.network.weights
+        config = learner.config
+        weights = learner.policy.network.weights
         offsets, rollouts = self._try_batch(config, len(weights))
         self._aggregator.add(rollouts.report)
         ranks = centered_ranks(np.array(rollouts.returns))
@@ -205,7 +211,8 @@ class ES(Algorithm):
             offsets = self._rng.integers(config.noise_size - size + 1, size=count)
             seeds = self._rng.integers(1 << 63, size=math.ceil(2 * count * config.eval_prob))
             more = self.env_runner_group.tree(work, self._shares(offsets, seeds), _Rollouts.join, config.tree_fan_out)
-            tried, rollouts = np.concatenate([tried, offsets]), _Rollouts.join([rollouts, more])
+            tried = np.concatenate([tried, offsets])
+            rollouts = _Rollouts.join([rollouts, more])
             count = math.ceil((config.train_batch_size / rollouts.report.steps - 1) * len(tried))
         return tried, rollouts
 

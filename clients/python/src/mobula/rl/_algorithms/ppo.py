@@ -64,7 +64,8 @@ class PPOLearner(Learner[PPOConfig]):
         explained = max(-1.0, float(1 - steps.advantages.var() / (steps.targets.var() + 1e-8)))
         steps.advantages = (steps.advantages - steps.advantages.mean()) / max(1e-4, steps.advantages.std())
         entropy_coeff = scheduled(config.entropy_coeff_schedule or config.entropy_coeff, sampled)
-        order, minibatches = np.arange(len(steps)), math.ceil(len(steps) / config.minibatch_size)
+        order = np.arange(len(steps))
+        minibatches = math.ceil(len(steps) / config.minibatch_size)
         for _ in range(config.num_epochs):
             if config.shuffle_batch_per_epoch:
                 self.policy.rng.shuffle(order)
@@ -79,13 +80,17 @@ class PPOLearner(Learner[PPOConfig]):
 
     def gradient(self, steps: Steps, entropy_coeff: float) -> tuple[Array, dict[str, float]]:
         """Returns the gradient of the loss, and its parts."""
-        config, distribution = self.config, self.policy.distribution
+        config = self.config
+        distribution = self.policy.distribution
         kl_coeff = config.kl_coeff * self._kl_factor if config.use_kl_loss else 0.0
         outputs, values = self.policy.forward(steps.observations)
-        log_prob, entropy, kl = distribution.log_prob(outputs, steps.actions), distribution.entropy(outputs), distribution.kl(steps.outputs, outputs)
+        log_prob = distribution.log_prob(outputs, steps.actions)
+        entropy = distribution.entropy(outputs)
+        kl = distribution.kl(steps.outputs, outputs)
 
         ratio = np.exp(np.minimum(log_prob.value - distribution.log_prob(steps.outputs, steps.actions).value, _LOG_RATIO_MAX))
-        gain, clipped_gain = steps.advantages * ratio, steps.advantages * ratio.clip(1 - config.clip_param, 1 + config.clip_param)
+        gain = steps.advantages * ratio
+        clipped_gain = steps.advantages * ratio.clip(1 - config.clip_param, 1 + config.clip_param)
         by_log_prob = -gain * (gain <= clipped_gain)
         by_outputs = by_log_prob[:, None] * log_prob.gradient + kl_coeff * kl.gradient - entropy_coeff * entropy.gradient
 

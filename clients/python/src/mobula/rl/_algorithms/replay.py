@@ -35,7 +35,10 @@ class Replay:
     """The last ``capacity`` transitions. With ``alpha`` 0 all are equally likely."""
 
     def __init__(self, capacity: int, alpha: float, beta: float, eps: float) -> None:
-        self._capacity, self._alpha, self._beta, self._eps = capacity, alpha, beta, eps
+        self._capacity = capacity
+        self._alpha = alpha
+        self._beta = beta
+        self._eps = eps
         self._columns: list[Array] = []
         self._added = 0
         self._highest = 1.0

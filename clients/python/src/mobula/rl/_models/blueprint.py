@@ -112,7 +112,8 @@ class Blueprint:
         with torch.random.fork_rng(devices=[]):
             torch.default_generator.manual_seed(seed)
             module = self.model_class._mobula_make(self._input_space, self.action_space, outputs, self.model)
-            run, act = functools.partial(module._mobula_run, observe), functools.partial(module._mobula_act, observe)
+            run = functools.partial(module._mobula_run, observe)
+            act = functools.partial(module._mobula_act, observe)
             network = TorchNetwork(module, run, act, has_value=self._has_value, on_gpu=on_gpu)
             network.input_dtype = dtype
             zeros: Array = np.zeros((2, spaces.flatdim(self.observation_space)), dtype)

@@ -32,8 +32,10 @@ class _Layer:
     """A layer whose weights and gradients are views of the network's vectors."""
 
     def __init__(self, name: str, activation: str, weights: dict[str, Array], gradients: dict[str, Array]) -> None:
-        self._matrix, self._bias = weights[f"{name}.weight"], weights[f"{name}.bias"]
-        self._by_matrix, self._by_bias = gradients[f"{name}.weight"], gradients[f"{name}.bias"]
+        self._matrix = weights[f"{name}.weight"]
+        self._bias = weights[f"{name}.bias"]
+        self._by_matrix = gradients[f"{name}.weight"]
+        self._by_bias = gradients[f"{name}.bias"]
         self._activate, self._slope = _ACTIVATIONS[activation]
 
     def infer(self, rows: Array) -> Array:
@@ -65,7 +67,8 @@ class DenseNetwork:
         self.weights = np.concatenate([part.ravel() for part in initial.values()])
         self._gradient = np.zeros_like(self.weights)
         self._free = layout.free_outputs  # they are the first weights
-        weights, gradients = views(self.weights, self.shapes), views(self._gradient, self.shapes)
+        weights = views(self.weights, self.shapes)
+        gradients = views(self._gradient, self.shapes)
         self._trunk, self._pi, self._vf = (
             [_Layer(f"{stack}.{i}", layer.activation, weights, gradients) for i, layer in enumerate(layers)]
             for stack, layers in layout.stacks.items()

@@ -88,7 +88,10 @@ class _Categorical:
     """A categorical distribution. The inputs are logits."""
 
     def __init__(self, choices: int, start: int, number_type: Callable[[int], Action] = int) -> None:
-        self.input_size, self.action_size, self._start, self._number_type = choices, 1, start, number_type
+        self.input_size = choices
+        self.action_size = 1
+        self._start = start
+        self._number_type = number_type
 
     def sample(self, inputs: Array, rng: np.random.Generator) -> Array:
         return self.mode(inputs + rng.gumbel(size=inputs.shape))
@@ -97,7 +100,8 @@ class _Categorical:
         return inputs.argmax(1, keepdims=True).astype(np.float32)
 
     def log_prob(self, inputs: Array, actions: Array) -> Term:
-        log_p, chosen = _log_softmax(inputs), actions == np.arange(self.input_size)
+        log_p = _log_softmax(inputs)
+        chosen = actions == np.arange(self.input_size)
         return Term(log_p[chosen], chosen - np.exp(log_p))
 
     def entropy(self, inputs: Array) -> Term:
@@ -107,7 +111,8 @@ class _Categorical:
         return Term(entropy, -p * (log_p + entropy[:, None]))
 
     def kl(self, old: Array, inputs: Array) -> Term:
-        log_old, log_p = _log_softmax(old), _log_softmax(inputs)
+        log_old = _log_softmax(old)
+        log_p = _log_softmax(inputs)
         p_old = np.exp(log_old)
         return Term((p_old * (log_old - log_p)).sum(1), np.exp(log_p) - p_old)
 
@@ -121,10 +126,13 @@ class _Gaussian:
     def __init__(self, space: Space, normalize: bool, clip: bool) -> None:
         self.action_size = math.prod(space.shape)
         self.input_size = 2 * self.action_size
-        self._space, self._clips = space, clip or normalize
+        self._space = space
+        self._clips = clip or normalize
         stretched = normalize & space.bounded_below & space.bounded_above
-        low, high = np.where(stretched, space.low, -1.0), np.where(stretched, space.high, 1.0)
-        self._middle, self._radius = high / 2 + low / 2, high / 2 - low / 2
+        low = np.where(stretched, space.low, -1.0)
+        high = np.where(stretched, space.high, 1.0)
+        self._middle = high / 2 + low / 2
+        self._radius = high / 2 - low / 2
 
     def _split(self, inputs: Array) -> tuple[Array, Array]:
         return inputs[:, : self.action_size], inputs[:, self.action_size :].clip(-_LOG_STD_MAX, _LOG_STD_MAX)
@@ -147,7 +155,8 @@ class _Gaussian:
         return Term((log_std + 0.5 + _LOG_SQRT_2PI).sum(1), np.hstack([np.zeros_like(mean), np.ones_like(log_std)]))
 
     def kl(self, old: Array, inputs: Array) -> Term:
-        (old_mean, old_log_std), (mean, log_std) = self._split(old), self._split(inputs)
+        (old_mean, old_log_std) = self._split(old)
+        (mean, log_std) = self._split(inputs)
         variance = np.exp(2 * log_std)
         spread = (np.exp(2 * old_log_std) + (mean - old_mean) ** 2) / variance
         return Term((log_std - old_log_std + 0.5 * spread - 0.5).sum(1), np.hstack([(mean - old_mean) / variance, 1 - spread]))
@@ -165,7 +174,8 @@ class _Product:
 
     def __init__(self, distributions: Iterable[Distribution], assemble: Callable[[list[Action]], Action]) -> None:
         parts = list(distributions)
-        inputs, actions = _slices(part.input_size for part in parts), _slices(part.action_size for part in parts)
+        inputs = _slices(part.input_size for part in parts)
+        actions = _slices(part.action_size for part in parts)
         self.input_size: int = inputs[-1].stop
         self.action_size: int = actions[-1].stop
         self._parts = list(zip(parts, inputs, actions, strict=True))

@@ -24,7 +24,8 @@ class RLModule:
 
     def __init__(self, policy: Policy) -> None:
         self.policy = policy
-        self.observation_space, self.action_space = policy.observation_space, policy.action_space
+        self.observation_space = policy.observation_space
+        self.action_space = policy.action_space
 
     def forward_inference(self, batch: Mapping[str, Observation]) -> dict[str, Any]:
         """Returns "action_dist_inputs" and the best "actions" for ``batch["obs"]``: tensors if the program has imported torch, else arrays."""

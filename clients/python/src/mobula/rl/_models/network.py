@@ -154,5 +154,6 @@ def _convolutions(image: Sequence[int], filters: Sequence[Sequence[int]], activa
             raise ValueError(f"each entry of conv_filters must be [channels, kernel, stride], not {described!r}")
         kernel, stride = (tuple(np.broadcast_to(size, 2).tolist()) for size in described[1:])
         layers.append(Layer(channels, described[0], _activation(activation), kernel=kernel, stride=stride))
-        channels, sides = described[0], [(side - k % 2) // s + 1 for side, k, s in zip(sides, kernel, stride, strict=True)]
+        channels = described[0]
+        sides = [(side - k % 2) // s + 1 for side, k, s in zip(sides, kernel, stride, strict=True)]
     return layers + _dense(channels * math.prod(sides), [_IMAGE_FEATURES], activation)

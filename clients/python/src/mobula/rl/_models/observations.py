@@ -40,7 +40,8 @@ class Encoder:
 
 def columns(space: Space) -> dict[str | int, slice]:
     """Returns where the parts of a Dict or Tuple space are in its vectors."""
-    found, start = {}, 0
+    found = {}
+    start = 0
     for key in space.spaces if isinstance(space, spaces.Dict) else range(len(space)):
         found[key] = slice(start, start + spaces.flatdim(space[key]))
         start = found[key].stop
@@ -80,7 +81,8 @@ class Moments:
         if not other.count:
             return self
         count = self.count + other.count
-        share, gap = other.count / count, other.mean - self.mean
+        share = other.count / count
+        gap = other.mean - self.mean
         return Moments(count, self.mean + share * gap, (1 - share) * self.variance + share * other.variance + share * (1 - share) * gap**2)
 
     def normalize(self, rows: Array) -> Array:

@@ -42,7 +42,8 @@ class Policy:
 
     def __init__(self, blueprint: Blueprint, rng: np.random.Generator | None = None, *, on_gpu: bool = False) -> None:
         self.rng = np.random.default_rng(rng)
-        self.observation_space, self.action_space = blueprint.observation_space, blueprint.action_space
+        self.observation_space = blueprint.observation_space
+        self.action_space = blueprint.action_space
         self.encoder = Encoder(self.observation_space)
         self.distribution = distributions.for_space(self.action_space, normalize=blueprint.normalize_actions, clip=blueprint.clip_actions)
         self.blueprint, self.network = blueprint.build(self.distribution.input_size, self.rng, on_gpu)
@@ -130,7 +131,9 @@ class Policy:
 
     def adopt(self, snapshot: Snapshot) -> None:
         """Takes over the snapshot of another policy with the same blueprint."""
-        self.network.weights[:], self.moments, self.noise = snapshot.weights, snapshot.moments, snapshot.noise
+        self.network.weights[:] = snapshot.weights
+        self.moments = snapshot.moments
+        self.noise = snapshot.noise
         self.network.set_buffers(snapshot.buffers)
 
     @property
@@ -161,7 +164,8 @@ class Policy:
     def set_state(self, state: State) -> None:
         """Restores the weights and the filter from a state."""
         self.set_weights(state["weights"])
-        self.moments, self.noise = Moments(**state["moments"]), state["noise"]
+        self.moments = Moments(**state["moments"])
+        self.noise = state["noise"]
 
     @classmethod
     def from_state(cls, state: State) -> Policy:

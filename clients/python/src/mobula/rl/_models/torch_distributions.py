@@ -9,7 +9,8 @@ from torch import Tensor, distributions
 
 class _Wrapped:
     def __init__(self, distribution: distributions.Distribution, deterministic: bool = False) -> None:
-        self._distribution, self._deterministic = distribution, deterministic
+        self._distribution = distribution
+        self._deterministic = deterministic
 
     def to_deterministic(self) -> Self:
         """Returns a distribution that always gives the likeliest action."""

@@ -32,7 +32,9 @@ class TorchNetwork:
         if on_gpu and not torch.cuda.is_available():
             raise ValueError("num_gpus asks for a GPU, and torch finds none")
         self._device = "cuda" if on_gpu else "cpu"
-        self.module, self._run, self._has_value = module.to(self._device, torch.float32), run, has_value
+        self.module = module.to(self._device, torch.float32)
+        self._run = run
+        self._has_value = has_value
         self._act = act or (lambda rows, explore: run(rows, False))
         named = {name: tensor for name, tensor in module.named_parameters() if tensor.is_floating_point()}
         self.shapes = {name: tuple(tensor.shape) for name, tensor in named.items()}
@@ -69,13 +71,15 @@ class TorchNetwork:
     def set_buffers(self, buffers: Mapping[str, Array]) -> None:
         if not buffers:
             return
-        present, modules = self._buffers(), dict(self.module.named_modules())
+        present = self._buffers()
+        modules = dict(self.module.named_modules())
         places = {name: (modules.get(name.rpartition(".")[0]), name.rpartition(".")[2]) for name in buffers}
         # A buffer that was registered as None is not among those present.
         if unknown := [name for name, (owner, key) in places.items() if name not in present and key not in getattr(owner, "_buffers", ())]:
             raise ValueError(f"the weights belong to another network: this one has no {', '.join(unknown)}")
         for name, array in buffers.items():
-            new, old = torch.tensor(np.asarray(array), device=self._device), present.get(name)
+            new = torch.tensor(np.asarray(array), device=self._device)
+            old = present.get(name)
             if old is not None and old.shape == new.shape and old.is_contiguous() and not old.requires_grad:
                 old.copy_(new)  # in place, because layers may share a buffer
             else:
@@ -119,7 +123,8 @@ class BuiltIn(nn.Module):
 
     def __init__(self, layout: Layout, rng: np.random.Generator, scale: float = 1.0) -> None:
         super().__init__()
-        self._layout, self._scale = layout, scale
+        self._layout = layout
+        self._scale = scale
         self.log_std = nn.Parameter(torch.zeros(layout.free_outputs)) if layout.free_outputs else None
         for stack, layers in layout.stacks.items():
             modules = nn.ModuleList()

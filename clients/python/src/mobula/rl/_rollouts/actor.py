@@ -55,7 +55,11 @@ class RunnerActor:
     """The class of the actors."""
 
     def __init__(self, config: AlgorithmConfig, creator: EnvCreator, blueprints: Mapping[PolicyID, Blueprint], index: int, seed: int) -> None:
-        self._config, self._creator, self._blueprints, self._index, self._seed = config, creator, blueprints, index, seed
+        self._config = config
+        self._creator = creator
+        self._blueprints = blueprints
+        self._index = index
+        self._seed = seed
         self._versions: dict[str, int] = {}
         logging.getLogger("mobula.rl").setLevel(config.log_level)
 
@@ -76,7 +80,8 @@ class RunnerActor:
         """Returns ``work(runner, *args)``."""
         for setting, (version, value) in update.settings.items():
             if self._versions.get(setting) != version:  # only once, so that a later change of this runner's own settings stays
-                self._config[setting], self._versions[setting] = value, version
+                self._config[setting] = value
+                self._versions[setting] = version
         for name, snapshot in update.snapshots.items():
             self._runner.policies[name].adopt(snapshot)
         return work(self._runner, *args)

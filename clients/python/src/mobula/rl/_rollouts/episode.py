@@ -17,7 +17,8 @@ class Episode:
     """An episode from its start until now. With several agents the getters return dicts by agent."""
 
     def __init__(self, episode_id: int) -> None:
-        self.episode_id, self.id_ = episode_id, f"{episode_id:016x}"
+        self.episode_id = episode_id
+        self.id_ = f"{episode_id:016x}"
         self.length = 0
         self.is_terminated = self.is_truncated = False
         self.custom_data: Settings = {}

@@ -55,7 +55,10 @@ class EnvRunnerGroup:
         rng: np.random.Generator,
         envs: VectorEnv | None = None,
     ) -> None:
-        self.config, self._creator, self._policies, self._rng = config, creator, policies, rng
+        self.config = config
+        self._creator = creator
+        self._policies = policies
+        self._rng = rng
         self.size = max(1, config.num_env_runners)
         self._local = None if envs is None else EnvRunner(config, envs, policies, 0, rng)
         self._actors: list[Handle] = []
@@ -94,7 +97,8 @@ class EnvRunnerGroup:
         """Returns ``work(runner, share)`` of all runners, with one share for each."""
         if not self.config.num_env_runners:
             return [work(self.local_env_runner, shares[0])]
-        actors, update = self._prepared(), mobula.put(self._update())
+        actors = self._prepared()
+        update = mobula.put(self._update())
         return self._results([actor.call.remote(update, work, share) for actor, share in zip(actors, shares, strict=True)])
 
     def first(self, work: Callable[[EnvRunner, S], T], argument: S) -> T:
@@ -204,7 +208,8 @@ class EnvRunnerGroup:
 
     def _results(self, refs: list[mobula.ObjectRef[T]]) -> list[T]:
         """Returns the values of refs, or raises the first error without waiting for the others."""
-        values, pending = {}, refs
+        values = {}
+        pending = refs
         while pending:
             (ready,), pending = self._wait(pending)
             values[ready] = mobula.get(ready)
@@ -255,10 +260,12 @@ def check_room(configs: Sequence[AlgorithmConfig]) -> None:
         return
     if needs_init():
         mobula.init(ignore_reinit_error=True)
-    place, room = "this trial", _trial_resources()
+    place = "this trial"
+    room = _trial_resources()
     if room is None:
         capacity = Capacity.read()
-        place, room = f"the cluster{capacity.at_most}", total(capacity.possible)
+        place = f"the cluster{capacity.at_most}"
+        room = total(capacity.possible)
     for name, needed in PlacementGroupFactory(runners).required_resources.items():
         if round(needed, 4) > room.get(name, 0):
             raise ValueError(

@@ -54,7 +54,8 @@ def make_multi_agent(env_name_or_creator: str | EnvCreator) -> type[MultiAgentEn
     class Copies(_Copies):
         def __init__(self, config: Settings | None = None) -> None:
             context = EnvContext(config, **getattr(config, "__dict__", {}))
-            count, make = context.pop("num_agents", 1), creator_of(env_name_or_creator)
+            count = context.pop("num_agents", 1)
+            make = creator_of(env_name_or_creator)
             super().__init__([make(context) for _ in range(count)])
 
     return Copies
@@ -64,7 +65,8 @@ class _Copies(MultiAgentEnv):
     def __init__(self, envs: list[Env]) -> None:
         self.envs = envs
         self.agents = self.possible_agents = list(range(len(envs)))
-        self.observation_space, self.action_space = envs[0].observation_space, envs[0].action_space
+        self.observation_space = envs[0].observation_space
+        self.action_space = envs[0].action_space
 
     def reset(self, *, seed: int | None = None, options: Settings | None = None) -> tuple[MultiAgentDict, MultiAgentDict]:
         self.agents = list(self.possible_agents)
@@ -126,7 +128,11 @@ class PettingZooEnv(_PettingZoo):
     def step(self, action_dict: MultiAgentDict) -> MultiAgentStep:
         """Takes the action of the agent whose turn it is."""
         self.env.step(action_dict[self.env.agent_selection])
-        observations, rewards, terminated, truncated, infos = {}, {}, {}, {}, {}
+        observations = {}
+        rewards = {}
+        terminated = {}
+        truncated = {}
+        infos = {}
         for agent in self.env.agent_iter():
             observations[agent], rewards[agent], terminated[agent], truncated[agent], infos[agent] = self.env.last()
             if not (terminated[agent] or truncated[agent]):

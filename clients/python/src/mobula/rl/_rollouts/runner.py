@@ -50,7 +50,10 @@ class EnvRunner:
     """Environments and the policies that act in them. Episodes continue from one ``sample`` to the next."""
 
     def __init__(self, config: AlgorithmConfig, env: VectorEnv, policies: Mapping[PolicyID, Policy], index: int, rng: np.random.Generator) -> None:
-        self.config, self.env, self.policies, self.worker_index = config, env, policies, index
+        self.config = config
+        self.env = env
+        self.policies = policies
+        self.worker_index = index
         self.kept: Array | None = None
         """A large array that the algorithm uses here at every call."""
         self._hooks = Hooks(config.callbacks_class, config.callback_functions)
@@ -188,7 +191,8 @@ class EnvRunner:
             return
         if self.config.render_env:
             self.env.envs[index].render()
-        episode, report = self._episodes[index], self._played.report
+        episode = self._episodes[index]
+        report = self._played.report
         episode.length += 1
         report.steps += 1
         report.agent_steps += len(actions)

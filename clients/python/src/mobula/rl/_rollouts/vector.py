@@ -105,8 +105,10 @@ def _split_done(done: object, info: object) -> tuple[bool, bool]:
 
 def _split_dones(dones: MultiAgentDict, infos: MultiAgentDict) -> tuple[MultiAgentDict, MultiAgentDict]:
     """Does the same for several agents. The time limit may be noted for each agent, or once for all."""
-    over, infos = bool(dones.get("__all__")), infos or {}
-    terminated, truncated = {}, {}
+    over = bool(dones.get("__all__"))
+    infos = infos or {}
+    terminated = {}
+    truncated = {}
     for agent in {*dones, *infos} - {"__all__", _TIME_LIMIT}:
         own, truncated[agent] = _split_done(over or dones.get(agent), infos if infos.get(_TIME_LIMIT) else infos.get(agent))
         terminated[agent] = own and bool(dones.get(agent))

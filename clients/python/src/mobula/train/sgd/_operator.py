@@ -34,7 +34,8 @@ def mean(rows: list[Metrics]) -> Metrics:
     means: Metrics = {}
     for name in dict.fromkeys(name for row in rows for name in row):
         values = [(row[name], row.get(NUM_SAMPLES, 1)) for row in rows if name in row]
-        first, weight = values[0][0], sum(samples for _, samples in values)
+        first = values[0][0]
+        weight = sum(samples for _, samples in values)
         differ = isinstance(first, Real) and any(value != first for value, _ in values)
         means[name] = sum(value * samples for value, samples in values) / weight if differ and weight else first
     return {**means, NUM_SAMPLES: sum(row.get(NUM_SAMPLES, 1) for row in rows)}
@@ -56,7 +57,8 @@ class TrainingOperator:
         self.config = config
         self.device = get_device()
         self.use_gpu = self.device.type == "cuda"
-        self.world_rank, self.local_rank = get_context().world_rank, get_context().local_rank
+        self.world_rank = get_context().world_rank
+        self.local_rank = get_context().local_rank
         self.global_step = 0
         self.model: Any = None
         self.optimizer: Any = None

@@ -76,7 +76,8 @@ def _divided(loader: DataLoader[T]) -> DataLoader[T]:
     batches: Any = loader.batch_sampler
     if isinstance(loader.dataset, data.IterableDataset) or isinstance(getattr(batches, "sampler", loader.sampler), data.DistributedSampler):
         return loader
-    size, rank = get_context().world_size, get_context().world_rank
+    size = get_context().world_size
+    rank = get_context().world_rank
     sampler: Any = loader.sampler
     if batches is not None and loader.batch_size is None:  # the user's own batch_sampler
         sampler = batches = Share(batches, loader, size, rank)

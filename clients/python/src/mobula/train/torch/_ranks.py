@@ -26,7 +26,8 @@ def publish(topic: str, value: Any) -> Callable[[], list[Any]]:
         values = _session.all_gather(value)
         return lambda: values
     _published[topic] += 1
-    store, context = distributed.distributed_c10d._get_default_store(), get_context()
+    store = distributed.distributed_c10d._get_default_store()
+    context = get_context()
     keys = [f"mobula/{topic}/{_published[topic]}/{rank}" for rank in range(context.world_size)]
     store.set(keys[context.world_rank], json.dumps(value))
 

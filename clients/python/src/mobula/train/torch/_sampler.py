@@ -60,7 +60,8 @@ def _chunks(sampler: Iterable[Any], epoch: int, size: int) -> Iterator[_Chunk]:
     A sampler that ends at about its length is one chunk. Full chunks divide evenly among the ranks, which then ask for the next at the same step.
     """
     with _seeded(epoch):
-        items, length = iter(sampler), 0
+        items = iter(sampler)
+        length = 0
         with contextlib.suppress(NotImplementedError):
             length = operator.length_hint(sampler)
         limit = size * (max(_CHUNK, 2 * length) // size + 1)
@@ -118,12 +119,15 @@ class Share:
     """
 
     def __init__(self, sampler: Any, loader: Any, size: int, rank: int) -> None:
-        self._size, self._rank = size, rank
-        self._batch_size, self._drop_last = loader.batch_size or 1, loader.drop_last
+        self._size = size
+        self._rank = rank
+        self._batch_size = loader.batch_size or 1
+        self._drop_last = loader.drop_last
         self._dataset_size = len(loader.dataset) if isinstance(loader.dataset, Sized) else None
         self._epoch = 0
         self._passes_begun: collections.Counter[int] = collections.Counter()  # by epoch
-        self._name, self._batched = type(sampler).__name__, sampler is loader.batch_sampler
+        self._name = type(sampler).__name__
+        self._batched = sampler is loader.batch_sampler
         self._topic = _ranks.unique_topic(self._name)
         # The trial pass must not use up an iterator, or advance a sampler that counts its epochs.
         self._sampler: Any = sampler
@@ -188,10 +192,12 @@ class Share:
             chunks = self._compared(chunks, self._epoch)
         elif self._agreement is _Agreement.SAME_ROWS:
             chunks = self._of_rank_zero(chunks, self._epoch)
-        self._epoch, self._first_pass = self._epoch + 1, None
+        self._epoch = self._epoch + 1
+        self._first_pass = None
         divided = self._agreement is _Agreement.DIFFERENT_ROWS
         start, step = (0, 1) if divided else (self._rank, self._size)
-        count, first = 0, None
+        count = 0
+        first = None
         for chunk, _ in chunks:
             first = chunk if first is None else first
             yield from chunk[(start - count) % step :: step]

@@ -77,7 +77,8 @@ def _listen() -> tuple[int, int]:
 def _connect(config: TorchConfig, port: int, descriptor: int) -> None:
     from torch import distributed
 
-    rank, size = get_context().world_rank, get_context().world_size
+    rank = get_context().world_rank
+    size = get_context().world_size
     device = _select_device()
     os.environ.update(MASTER_PORT=str(port), ACCELERATE_TORCH_DEVICE=str(device))
     if device.type == "cpu":

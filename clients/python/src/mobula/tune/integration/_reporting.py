@@ -49,7 +49,8 @@ class BoosterReporter:
         results_postprocessing_fn: Callable[[Metrics], Metrics] | None = None,
     ) -> None:
         self._names, self._filename, self._postprocess = metrics, filename or self.CHECKPOINT_NAME, results_postprocessing_fn or dict
-        self._frequency, self._at_end = frequency, checkpoint_at_end
+        self._frequency = frequency
+        self._at_end = checkpoint_at_end
 
     def _due(self, rounds: int) -> bool:
         return self._frequency > 0 and rounds % self._frequency == 0

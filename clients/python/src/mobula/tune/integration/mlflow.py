@@ -76,8 +76,12 @@ class MLflowLoggerCallback(LoggerCallback):
     ) -> None:
         if tracking_token:  # not kept here, since callbacks are pickled into the experiment's directory
             os.environ["MLFLOW_TRACKING_TOKEN"] = tracking_token
-        self.tracking_uri, self.registry_uri, self.experiment_name, self.tags = tracking_uri, registry_uri, experiment_name, dict(tags or {})
-        self._save_artifact, self._params_at_end = save_artifact, log_params_on_trial_end
+        self.tracking_uri = tracking_uri
+        self.registry_uri = registry_uri
+        self.experiment_name = experiment_name
+        self.tags = dict(tags or {})
+        self._save_artifact = save_artifact
+        self._params_at_end = log_params_on_trial_end
         self._client: Any = None
         self._experiment = ""
         self._runs: dict[str, str] = {}
@@ -110,7 +114,8 @@ class MLflowLoggerCallback(LoggerCallback):
 
     def log_trial_result(self, iteration: int, trial: Trial, result: Metrics) -> None:
         """Logs the numbers of a result, at its timesteps_total or else its training_iteration."""
-        metric, now = importlib.import_module("mlflow.entities").Metric, int(time.time() * 1000)
+        metric = importlib.import_module("mlflow.entities").Metric
+        now = int(time.time() * 1000)
         step = int(result.get("timesteps_total") or result["training_iteration"])
         numbers = {name: value for name, value in flatten({**result, "config": {}}).items() if isinstance(value, int | float)}
         self._client.log_batch(self._runs[trial.trial_id], [metric(_key(name), float(value), now, step) for name, value in numbers.items()])

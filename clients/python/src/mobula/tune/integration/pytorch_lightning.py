@@ -24,7 +24,9 @@ class TuneReportCheckpointCallback(_Callback):  # type: ignore[misc]
     def __init__(
         self, metrics: Names = None, filename: str = "checkpoint", save_checkpoints: bool = True, on: str | Sequence[str] = "validation_end"
     ) -> None:
-        self._names, self._filename, self._save = metrics, filename, save_checkpoints
+        self._names = metrics
+        self._filename = filename
+        self._save = save_checkpoints
         self._warned = False
         for hook in [on] if isinstance(on, str) else on:
             if not hasattr(_Callback, f"on_{hook}"):

@@ -35,7 +35,9 @@ class WandbLoggerCallback(LoggerCallback):
     ) -> None:
         if api_key or api_key_file:  # not kept here, since callbacks are pickled into the experiment's directory
             os.environ["WANDB_API_KEY"] = api_key or Path(str(api_key_file)).expanduser().read_text().strip()
-        self._group, self._upload, self._options = group, upload_checkpoints, {"project": project, **options}
+        self._group = group
+        self._upload = upload_checkpoints
+        self._options = {"project": project, **options}
         self._excludes = {*(excludes or ()), *(() if log_config else ("config",))}
         self._runs: dict[str, Any] = {}
 

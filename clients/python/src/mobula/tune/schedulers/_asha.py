@@ -38,7 +38,10 @@ class ASHAScheduler(Ranking):
         if reduction_factor <= 1 or brackets < 1:
             raise ValueError(f"reduction_factor must be above 1 and brackets at least 1; they are {reduction_factor} and {brackets}")
         super().__init__(time_attr, metric, mode, reward_attr)
-        self._max_t, self._factor, self._brackets, self._stop_last = max_t, reduction_factor, brackets, stop_last_trials
+        self._max_t = max_t
+        self._factor = reduction_factor
+        self._brackets = brackets
+        self._stop_last = stop_last_trials
         self._rungs = [grace_period]
         while self._rungs[-1] * reduction_factor <= max_t:
             self._rungs.append(self._rungs[-1] * reduction_factor)

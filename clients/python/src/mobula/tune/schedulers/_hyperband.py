@@ -43,7 +43,9 @@ class HyperBandScheduler(Ranking):
         if max_t < 1 or reduction_factor <= 1:
             raise ValueError(f"max_t must be at least 1 and reduction_factor above 1; they are {max_t} and {reduction_factor}")
         super().__init__(time_attr, metric, mode, reward_attr)
-        self._max_t, self._factor, self._stop_last = max_t, reduction_factor, stop_last_trials
+        self._max_t = max_t
+        self._factor = reduction_factor
+        self._stop_last = stop_last_trials
         self._kinds = round(math.log(max_t, reduction_factor)) + 1
         self._brackets: list[_Bracket] = []
         self._bracket_of: dict[Trial, _Bracket] = {}
@@ -96,5 +98,6 @@ class HyperBandScheduler(Ranking):
         ranked = sorted(filter(self._waits, bracket.members), key=bracket.arrived.__getitem__, reverse=True)
         for trial in ranked[math.ceil(len(ranked) / self._factor) :]:
             controller.stop_trial(trial)
-        bracket.room, bracket.arrived = 0, {}
+        bracket.room = 0
+        bracket.arrived = {}
         bracket.halvings -= 1

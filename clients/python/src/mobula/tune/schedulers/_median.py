@@ -52,7 +52,10 @@ class MedianStoppingRule(Ranking):
         reward_attr: str | None = None,
     ) -> None:
         super().__init__(time_attr, metric, mode, reward_attr)
-        self._grace, self._samples_min, self._slice, self._hard_stop = grace_period, max(1, min_samples_required), min_time_slice, hard_stop
+        self._grace = grace_period
+        self._samples_min = max(1, min_samples_required)
+        self._slice = min_time_slice
+        self._hard_stop = hard_stop
         self._curves: dict[str, _Curve] = {}
         self._set_aside: set[str] = set()
 

@@ -86,9 +86,15 @@ class PopulationBasedTraining(Ranking):
         super().__init__(time_attr, metric, mode, reward_attr)
         self._mutations = hyperparam_mutations or {}
         _check(self._mutations)
-        self._interval, self._burn_in, self._fraction = perturbation_interval, burn_in_period, quantile_fraction
-        self._resample, self._factors, self._explore = resample_probability, perturbation_factors, custom_explore_fn
-        self._log_config, self._require_attrs, self._synch = log_config, require_attrs, synch
+        self._interval = perturbation_interval
+        self._burn_in = burn_in_period
+        self._fraction = quantile_fraction
+        self._resample = resample_probability
+        self._factors = perturbation_factors
+        self._explore = custom_explore_fn
+        self._log_config = log_config
+        self._require_attrs = require_attrs
+        self._synch = synch
         self._rng = random.Random(seed_from())
         self._members: dict[Trial, _Member] = {}
         self._warned = False
@@ -100,7 +106,8 @@ class PopulationBasedTraining(Ranking):
 
     def on_trial_result(self, tune_controller: Controller, trial: Trial, result: Metrics) -> str:
         """Compares a trial whose interval has ended."""
-        read, member = self._read(result), self._members[trial]
+        read = self._read(result)
+        member = self._members[trial]
         if read is None and self._require_attrs:
             raise TuneError(f"PopulationBasedTraining needs {self._time_attr!r} and {self._metric!r} in every result, unless require_attrs is False")
         if read is None or read[0] < max(self._burn_in, member.time + self._interval):

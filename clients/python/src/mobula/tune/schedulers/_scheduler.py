@@ -113,7 +113,8 @@ class Ranking(FIFOScheduler):
 
     def _read(self, result: Metrics) -> tuple[float, float] | None:
         """Returns the time and the score of a result that has both. More is better, and what is not finite is worst."""
-        time, metric = number(result, self._time_attr), self._metric or "_metric"
+        time = number(result, self._time_attr)
+        metric = self._metric or "_metric"
         if time is None or lookup(result, metric) is None:
             return None
         value = number(result, metric)
@@ -123,5 +124,6 @@ class Ranking(FIFOScheduler):
 def quantile(ordered: list[float], share: float) -> float:
     """Returns the value below which a share of the sorted values lie, interpolated between two of them."""
     position = (len(ordered) - 1) * share
-    below, above = ordered[math.floor(position)], ordered[math.ceil(position)]
+    below = ordered[math.floor(position)]
+    above = ordered[math.ceil(position)]
     return below + (above - below) * (position % 1)

@@ -25,10 +25,13 @@ class Span:
         """Returns the span of a domain."""
         sampler = domain.get_sampler()
         whole = isinstance(domain, Integer)
-        low, high, step = domain.lower, domain.upper - whole, None
+        low = domain.lower
+        high = domain.upper - whole
+        step = None
         if isinstance(sampler, Quantized):
             if not (whole and sampler.q == 1):
-                (low, high), step = sampler.bounds(domain), sampler.q
+                (low, high) = sampler.bounds(domain)
+                step = sampler.q
             sampler = sampler.sampler
         return cls(domain, low, high, step, isinstance(sampler, LogUniform), sampler if isinstance(sampler, Normal) else None)
 

@@ -31,7 +31,8 @@ class Searcher:
     _mode: str | list[str] | None = None
 
     def __init__(self, metric: str | list[str] | None = None, mode: str | list[str] | None = None) -> None:
-        self._metric, self._mode = metric, mode
+        self._metric = metric
+        self._mode = mode
 
     @property
     def metric(self) -> str | list[str] | None:
@@ -114,7 +115,8 @@ class ConcurrencyLimiter(_Wrapper):
         if max_concurrent < 1:
             raise ValueError(f"max_concurrent must be at least 1, not {max_concurrent}")
         super().__init__(searcher)
-        self.max_concurrent, self.batch = max_concurrent, batch
+        self.max_concurrent = max_concurrent
+        self.batch = batch
         self.live_trials: set[str] = set()
         self._in_batch = 0
 
@@ -158,7 +160,8 @@ class Repeater(_Wrapper):
         if repeat < 1:
             raise ValueError(f"repeat must be at least 1, not {repeat}")
         super().__init__(searcher)
-        self.repeat, self._set_index = repeat, set_index
+        self.repeat = repeat
+        self._set_index = set_index
         self._values: Metrics = {}
         self._group: list[str] = []  # the trials of the latest suggestion; the searcher knows the first
         self._groups: dict[str, list[str]] = {}
@@ -170,7 +173,8 @@ class Repeater(_Wrapper):
             values = self.searcher.suggest(trial_id)
             if not isinstance(values, dict):
                 return values
-            self._values, self._group = values, []
+            self._values = values
+            self._group = []
         self._group.append(trial_id)
         self._groups[trial_id] = self._group
         return {**self._values, TRIAL_INDEX: len(self._group) - 1} if self._set_index else self._values
@@ -178,7 +182,8 @@ class Repeater(_Wrapper):
     @ray_keywords(refuse_others=True)
     def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
         """Passes the mean to the searcher when the last repetition has finished."""
-        metric, group = str(self.metric), self._groups.pop(trial_id)
+        metric = str(self.metric)
+        group = self._groups.pop(trial_id)
         score = number(result or {}, metric)
         self._scores[trial_id] = math.nan if score is None and lookup(result or {}, metric) is not None else score
         if sum(member in self._scores for member in group) == self.repeat:

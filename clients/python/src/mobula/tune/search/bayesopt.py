@@ -95,15 +95,19 @@ class BayesOptSearch(Searcher):
         self._axes = _spans(self._own)
         self._points = list(points_to_evaluate or ())
         self._rng = random.Random(seed_from(random_state))
-        self._random_steps, self._verbose = random_search_steps, verbose
-        self._patience, self._skip_duplicate, self._digits = patience, skip_duplicate, repeat_float_precision
+        self._random_steps = random_search_steps
+        self._verbose = verbose
+        self._patience = patience
+        self._skip_duplicate = skip_duplicate
+        self._digits = repeat_float_precision
         self._finished = [(trial.config, trial.last_result) for trial in analysis.trials] if analysis else []
         self._running: dict[str, Metrics] = {}
         self._repeats: dict[tuple[str, ...], int] = {}
         self._waiting = False  # the optimizer has nothing new to suggest before another trial ends
 
     def _acquisition(self) -> object:
-        kinds, utility = _bayes_opt().acquisition, self._utility
+        kinds = _bayes_opt().acquisition
+        utility = self._utility
         if utility["kind"] == "ucb":
             return kinds.UpperConfidenceBound(kappa=utility["kappa"])
         if utility["kind"] in ("ei", "poi"):

@@ -31,7 +31,8 @@ def _expression(name: str, axis: Span | Categorical) -> object:
         return hp.choice(name, list(range(len(axis))))
     if axis.normal:
         return hp.normal(name, axis.normal.mean, axis.normal.sd)
-    lower, upper = axis.domain.lower, axis.domain.upper
+    lower = axis.domain.lower
+    upper = axis.domain.upper
     return hp.loguniform(name, math.log(lower), math.log(upper)) if axis.log else hp.uniform(name, lower, upper)
 
 
@@ -82,7 +83,8 @@ class HyperOptSearch(Searcher):
         """Asks Hyperopt."""
         if not self._mode:
             raise ValueError("HyperOptSearch needs metric and mode: give them to it or to TuneConfig")
-        hyperopt, history = _hyperopt(), self._history
+        hyperopt = _hyperopt()
+        history = self._history
         space = {name: _expression(name, axis) for name, axis in self._axes.items()} or self._own
         (record,) = hyperopt.tpe.suggest(history.new_trial_ids(1), hyperopt.Domain(None, space), history, self._rng.getrandbits(31), **self._options)
         proposed = record["misc"]["vals"]
@@ -102,7 +104,8 @@ class HyperOptSearch(Searcher):
 
     def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
         """Passes the result to Hyperopt. A result without a finite metric counts as a failure."""
-        hyperopt, record = _hyperopt(), self._records.pop(trial_id)
+        hyperopt = _hyperopt()
+        record = self._records.pop(trial_id)
         value = number(result or {}, str(self._metric or "_metric"))
         if error or value is None:
             record["state"] = hyperopt.JOB_STATE_ERROR

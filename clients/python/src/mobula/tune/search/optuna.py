@@ -85,7 +85,8 @@ class OptunaSearch(Searcher):
         evaluated_rewards: Sequence[float | Sequence[float]] | None = None,
     ) -> None:
         super().__init__(metric, mode)
-        self._points, self._rewards = list(points_to_evaluate or ()), list(evaluated_rewards or ())
+        self._points = list(points_to_evaluate or ())
+        self._rewards = list(evaluated_rewards or ())
         if self._rewards and len(self._rewards) != len(self._points):
             raise ValueError(f"there are {len(self._rewards)} evaluated_rewards for {len(self._points)} points_to_evaluate")
         if sampler is not None and seed is not None:
@@ -191,7 +192,9 @@ class OptunaSearch(Searcher):
 
     def on_trial_result(self, trial_id: str, result: Metrics) -> None:
         """Reports an intermediate value, at its training_iteration. Optuna has none for a study with several objectives."""
-        trial, metrics, step = self._trials[trial_id], _listed(self._metric or "_metric"), result.get("training_iteration")
+        trial = self._trials[trial_id]
+        metrics = _listed(self._metric or "_metric")
+        step = result.get("training_iteration")
         value = lookup(result, metrics[0])
         if len(metrics) > 1 or step is None or not hasattr(value, "__float__"):
             return
@@ -203,7 +206,8 @@ class OptunaSearch(Searcher):
     def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
         """Passes the result to the study. A result without a finite metric counts as a failure."""
         self.on_trial_result(trial_id, result or {})
-        trial, study = self._trials.pop(trial_id), self.study
+        trial = self._trials.pop(trial_id)
+        study = self.study
         values = [number(result or {}, metric) for metric in _listed(self._metric or "_metric")]
         outcome = {"state": _optuna().trial.TrialState.FAIL} if error or None in values else {"values": values}
         # A sampler calls Study.stop after its last point, and Optuna's own method raises outside Study.optimize.

@@ -57,7 +57,8 @@ class Normal(Sampler):
     def __init__(self, mean: float = 0.0, sd: float = 1.0) -> None:
         if not sd > 0:
             raise ValueError(f"the standard deviation must be positive, not {sd}")
-        self.mean, self.sd = mean, sd
+        self.mean = mean
+        self.sd = sd
 
     def draw(self, domain: Float, rng: random.Random) -> float:
         """Returns one value."""
@@ -68,7 +69,8 @@ class Quantized(Sampler):
     """Rounds what another sampler draws to a multiple of q within the bounds, the upper one included."""
 
     def __init__(self, sampler: Sampler, q: float) -> None:
-        self.sampler, self.q = sampler, q
+        self.sampler = sampler
+        self.q = q
 
     def get_sampler(self) -> Sampler:
         """Returns the sampler whose values are rounded."""

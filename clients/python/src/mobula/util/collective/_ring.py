@@ -42,7 +42,8 @@ def _go_round(group: Group, parts: list[Any], sums: list[Any], op: ReduceOp) -> 
     """Returns this rank's part, reduced over all ranks. Partial results of part i are written to sums[i]."""
     import numpy
 
-    size, rank = group.world_size, group.rank
+    size = group.world_size
+    rank = group.rank
     passed = parts[rank - 1]
     for step in range(2, size + 1):
         (received,) = group.exchange(passed, [(rank - 1) % size])

@@ -37,8 +37,11 @@ class Ring:
     """A rank's connections to its two neighbours."""
 
     def __init__(self, group: Group, to_next: socket.socket, from_previous: socket.socket) -> None:
-        self._rank, self._size, self._timeout = group.rank, group.world_size, group.timeout
-        self._to_next, self._from_previous = to_next, from_previous
+        self._rank = group.rank
+        self._size = group.world_size
+        self._timeout = group.timeout
+        self._to_next = to_next
+        self._from_previous = from_previous
         to_next.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         to_next.setblocking(False)
         from_previous.setblocking(False)
@@ -74,7 +77,8 @@ class Ring:
         elif not forwards:
             self._shift(None, flat)
         else:
-            length, piece = PIECE_BYTES // flat.itemsize, None
+            length = PIECE_BYTES // flat.itemsize
+            piece = None
             for start in range(0, flat.size, length):
                 previous, piece = piece, flat[start : start + length]
                 self._shift(previous, piece)
@@ -99,7 +103,8 @@ class Ring:
         while unsent or unfilled:
             sent = self._send(unsent) if unsent else 0
             received = self._receive(unfilled) if unfilled else 0
-            unsent, unfilled = unsent[sent:], unfilled[received:]
+            unsent = unsent[sent:]
+            unfilled = unfilled[received:]
             if not sent and not received:
                 self._wait(sending=bool(unsent), receiving=bool(unfilled))
 
@@ -183,7 +188,8 @@ class Connector:
         with socket.create_server((address, 0), family=family) as listener, contextlib.ExitStack() as opened:
             next_address, next_port, next_secret = group.share((address, listener.getsockname()[1], secret))[(group.rank + 1) % group.world_size]
             limit = min(_CONNECT_SECONDS, group.timeout / 4)  # The other ranks wait at the hub meanwhile.
-            ring, failure = None, None
+            ring = None
+            failure = None
             try:
                 to_next = opened.enter_context(socket.create_connection((next_address, next_port), limit))
                 to_next.sendall(next_secret[:_SECRET_BYTES])

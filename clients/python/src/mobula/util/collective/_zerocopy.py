@@ -39,7 +39,8 @@ class ZeroCopySender:
             self._vmsplice = ctypes.CDLL(None, use_errno=True).vmsplice
             self._vmsplice.argtypes = ctypes.c_int, ctypes.c_void_p, ctypes.c_size_t, ctypes.c_uint
             self._vmsplice.restype = ctypes.c_ssize_t
-            self._splice, self._nonblocking = os.splice, os.SPLICE_F_NONBLOCK
+            self._splice = os.splice
+            self._nonblocking = os.SPLICE_F_NONBLOCK
             self._pipe = os.pipe()
             try:
                 fcntl.fcntl(self._pipe[1], fcntl.F_SETPIPE_SZ, _PIPE_BYTES)

@@ -300,7 +300,8 @@ def allgather(tensor_list: list[Any], tensor: Any, group_name: str = "default") 
     """Writes the tensors of all ranks to the list, in the order of ranks."""
     group = _group(group_name)
     if is_on_gpu(tensor):
-        gpus, own = _gpus(group), as_tensor(tensor)
+        gpus = _gpus(group)
+        own = as_tensor(tensor)
         gpus.allgather(_alike([as_tensor(t) for t in tensor_list], own, group), own)
         return
     array = _array(tensor)
@@ -315,7 +316,8 @@ def reducescatter(tensor: Any, tensor_list: list[Any], group_name: str = "defaul
     """Reduces the lists of all ranks element by element with ``op``, and writes element r of the result into the tensor of rank r."""
     group = _group(group_name)
     if is_on_gpu(tensor):
-        gpus, own = _gpus(group), as_tensor(tensor)
+        gpus = _gpus(group)
+        own = as_tensor(tensor)
         gpus.reducescatter(own, _alike([as_tensor(t) for t in tensor_list], own, group), op)
         return
     with _target(tensor) as array:

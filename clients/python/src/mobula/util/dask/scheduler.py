@@ -26,7 +26,8 @@ _OPTIONS = "ray_remote_args"
 """The annotation, and the argument of compute, with options for tasks: ``dask.annotate(ray_remote_args={"num_cpus": 2})``."""
 
 _SHUFFLE = "dataframe.shuffle.method"
-_persist, _persist_mixin = dask.persist, DaskMethodsMixin.persist
+_persist = dask.persist
+_persist_mixin = DaskMethodsMixin.persist
 
 
 @mobula.remote
@@ -105,20 +106,23 @@ def enable_dask(shuffle: str | None = "tasks", use_shuffle_optimization: bool = 
         (out,) = dask_persist(self, traverse=False, **options)
         return out
 
-    dask.persist, DaskMethodsMixin.persist = dask_persist, persist
+    dask.persist = dask_persist
+    DaskMethodsMixin.persist = persist
     return _Setting({"scheduler": dask_get, _SHUFFLE: shuffle})
 
 
 def disable_dask() -> Any:
     """Restores Dask's default schedulers."""
-    dask.persist, DaskMethodsMixin.persist = _persist, _persist_mixin
+    dask.persist = _persist
+    DaskMethodsMixin.persist = _persist_mixin
     return dask.config.set({"scheduler": None, _SHUFFLE: None})
 
 
 class _Setting(dask.config.set):  # type: ignore[misc]  # dask has no types
     def __exit__(self, *error: object) -> None:
         super().__exit__(*error)
-        dask.persist, DaskMethodsMixin.persist = _persist, _persist_mixin
+        dask.persist = _persist
+        DaskMethodsMixin.persist = _persist_mixin
 
 
 def _annotated(dsk: Any) -> dict[Any, Mapping[str, Any]]:

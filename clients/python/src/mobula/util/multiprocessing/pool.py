@@ -26,7 +26,8 @@ __all__ = ["AsyncResult", "IMapIterator", "Pool", "TimeoutError"]
 
 _CHUNKS_PER_PROCESS = 4
 
-_AHEAD, _AHEAD_BYTES = 16, 16 << 20
+_AHEAD = 16
+_AHEAD_BYTES = 16 << 20
 """How many batches per process a lazy map submits ahead of its reader. If their arguments together exceed this size, it submits only two."""
 
 _ONE_BY_ONE = {"max_concurrency", "max_pending_calls", "max_restarts", "max_task_retries"}
@@ -58,7 +59,8 @@ class AsyncResult:
         self._batches: list[Any] = list(refs or batches or ())
         self._processes: Processes | RefWaiter = pool._processes
         if self._batches and not isinstance(self._batches[0], Batch):
-            self._batches, self._processes = [RefBatch(ref) for ref in self._batches], RefWaiter()
+            self._batches = [RefBatch(ref) for ref in self._batches]
+            self._processes = RefWaiter()
         self._single = single
         self._outcome: list[Any] | None = None
         self._lock = threading.Lock()
@@ -314,7 +316,8 @@ class Pool:
         copy: bool = True,
     ) -> AsyncResult:
         """Submits calls of one function. ``copy`` copies the arguments, for a caller that continues while the calls run."""
-        shared, pace = self._shared(func), Pace()
+        shared = self._shared(func)
+        pace = Pace()
         batches = [self._submit(shared, chunk, pace, copy=copy) for chunk in self._chunk(calls, chunksize)]
         return AsyncResult(self, batches, False, callback, error_callback)
 

@@ -28,7 +28,8 @@ __all__: list[str] = []
 
 Call: TypeAlias = tuple[tuple[Any, ...], dict[str, Any]]
 
-_AHEAD_SECONDS, _AHEAD_MAX = 0.01, 64
+_AHEAD_SECONDS = 0.01
+_AHEAD_MAX = 64
 """A process is assigned enough batches for this many seconds, up to this maximum."""
 
 _TRIES = 3
@@ -121,11 +122,13 @@ class Batch:
 
     def start(self, actor: Any) -> None:
         """Submits the batch to a process."""
-        self.ref, self.watched = actor.run.remote(self._func, self._calls), False
+        self.ref = actor.run.remote(self._func, self._calls)
+        self.watched = False
 
     def end(self, error: BaseException | None = None) -> None:
         """Records that the outcomes are ready, or that the batch has failed without any."""
-        self.error, self.ended = error, True
+        self.error = error
+        self.ended = True
         self._func = self._calls = None
         if self.on_end is not None:
             self.on_end()
@@ -142,7 +145,8 @@ class Batch:
                     self.pace.note(seconds)
                 except Exception as error:  # a dead process fails all calls of the batch
                     outcomes = [Failure(error)] * self.count
-                self._outcomes, self.ref = outcomes, None
+                self._outcomes = outcomes
+                self.ref = None
             return outcomes
 
 
@@ -286,7 +290,8 @@ class Processes:
 
     def _replace(self, number: int) -> None:
         self._leave(number)
-        self._actors[number], self._made[number] = self._make(), 0
+        self._actors[number] = self._make()
+        self._made[number] = 0
 
     def _end(self, ref: Any) -> None:
         """Records that a batch has finished. A repeated call does nothing."""
@@ -295,7 +300,8 @@ class Processes:
             if batch is None:
                 return
             error = error_of(ref)
-            having, ended = self._having[number], [batch]
+            having = self._having[number]
+            ended = [batch]
             if _ended(error) and not self._killed and not self.lost():
                 self._replace_dead(number)
             else:
@@ -334,10 +340,12 @@ class Processes:
     def _replace_dead(self, number: int) -> None:
         """Replaces a dead process, and requeues the batches that it had not started. Needs the lock."""
         having, self._having[number] = self._having[number], deque()
-        self._actors[number], self._made[number] = self._make(), 0
+        self._actors[number] = self._make()
+        self._made[number] = 0
         errors = [error_of(batch.ref) for batch in having]  # all of its batches have an outcome by now
         first = next(i for i, error in enumerate(errors) if _ended(error))
-        batch, error = having[first], errors[first]
+        batch = having[first]
+        error = errors[first]
         batch.tries += 1
         began = getattr(error, "execution", "") != "not executed" or getattr(error, "actor_init_failed", False) or batch.tries == _TRIES
         again = [b for b, e in zip(having, errors, strict=True) if _ended(e) and (b is not batch or not began)]
@@ -386,7 +394,8 @@ class Processes:
         """Waits until the processes have exited, after ``close`` or ``kill``."""
         while not self.lost():
             with self._lock:
-                busy, leaving = list(self._busy), self._leaving
+                busy = list(self._busy)
+                leaving = self._leaving
             if not busy:
                 if leaving:
                     mobula.wait(leaving, num_returns=len(leaving))

@@ -319,7 +319,8 @@ def summarize_tasks(address: str | None = None, timeout: float = 30, raise_on_mi
     summary: dict[str, Any] = {}
     kinds: Counter[str] = Counter()
     for row in found.rows:
-        name, kind = task_name(row), TASK_TYPES.get(row.kind, "NORMAL_TASK")
+        name = task_name(row)
+        kind = TASK_TYPES.get(row.kind, "NORMAL_TASK")
         entry = summary.setdefault(name, {"func_or_class_name": name, "type": kind, "state_counts": Counter()})
         entry["state_counts"][TASK_STATES.get(row.state, "NIL")] += row.count
         kinds[kind] += row.count

@@ -114,7 +114,8 @@ def get_log(
     if submission_id is not None:
         raise StateApiException("JobSubmissionClient.get_job_logs returns the log of a submission; here, give filename, actor_id, task_id or pid")
     request = _request(filename, actor_id, task_id, pid, suffix)
-    request.scope, request.node_id = state_pb2.SCOPE_CLUSTER, node
+    request.scope = state_pb2.SCOPE_CLUSTER
+    request.node_id = node
     if attempt_number and task_id is not None:
         _check_attempt(task_id, attempt_number, timeout)
     if tail > 0:

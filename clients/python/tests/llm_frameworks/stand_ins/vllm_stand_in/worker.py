@@ -26,7 +26,8 @@ class Worker(WorkerBase):
     initialize_from_config = reset_encoder_cache = execute_dummy_batch = synchronize_device = sleep = wake_up = returns(None)
 
     def init_device(self):
-        self.device, self.requests = torch.device("cpu"), {}
+        self.device = torch.device("cpu")
+        self.requests = {}
         self.random = torch.Generator().manual_seed(sum(socket.gethostname().encode()))  # Equal samples would give GRPO no gradient.
         dist.init_process_group("gloo", init_method=self.distributed_init_method, rank=self.rank, world_size=self.parallel_config.world_size)
         assigned = getattr(self.parallel_config, "assigned_physical_gpu_ids", None) or os.environ["CUDA_VISIBLE_DEVICES"].split(",")
@@ -46,7 +47,8 @@ class Worker(WorkerBase):
             record("generate", self.gpu, weights=weights)
         ids = list(scheduler_output.num_scheduled_tokens)
         steps = [self.next_token(*self.requests[each]) for each in ids]
-        tokens, logprobs = [[token] for token, _ in steps], [[logprob] for _, logprob in steps]
+        tokens = [[token] for token, _ in steps]
+        logprobs = [[logprob] for _, logprob in steps]
         fields = {"req_ids": ids, "sampled_token_ids": tokens}
         if "req_id_to_index" in inspect.signature(ModelRunnerOutput).parameters:
             fields["req_id_to_index"] = {each: index for index, each in enumerate(ids)}
